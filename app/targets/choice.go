@@ -504,7 +504,7 @@ func Prepare(ctx context.Context, s *op.Session, t *machine.Target, need int64, 
 }
 
 // AskMissingKey asks the user for an access key that can read the bucket t. If it may not prompt, it tries the key
-// in the environment instead. It returns nil if no working key is available.
+// in the environment or ~/.aws/credentials instead. It returns nil if no working key is available.
 func AskMissingKey(ctx context.Context, s *op.Session, t config.Target, mayPrompt bool) (*config.AccessKeys, error) {
 	try := func(access, secret string) error {
 		t.Keys = &config.AccessKeys{Access: access, Secret: strings.TrimSpace(secret)}
@@ -522,11 +522,10 @@ func AskMissingKey(ctx context.Context, s *op.Session, t config.Target, mayPromp
 
 	// The environment has a key for at most one provider, so a failure is no surprise. The web UI must not use the
 	// environment of the service.
-	access, secret, ok := accessKeyFromEnv()
-	if !mayPrompt && ok && try(access, secret) == nil {
-		return t.Keys, nil
-	}
 	if !mayPrompt {
+		if access, secret, ok := s3.PermanentDefaultKey(); ok && try(access, secret) == nil {
+			return t.Keys, nil
+		}
 		return nil, nil
 	}
 

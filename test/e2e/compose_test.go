@@ -190,7 +190,7 @@ func TestComposeGuide(t *testing.T) {
 	m.Sh("cd coffer-trial; docker-compose kill")
 
 	m.SetUp(m.Path("disk"))
-	m.Write("password", "walrus pickle lantern orbit")
+	m.Write("password", "walrus pelican lantern otter zebra")
 	m.Sh(composeHelpers + `
 		cp clone/configs/compose/vault/compose.yaml .
 		echo VAULT_ADDRESS=127.0.0.1 >.env

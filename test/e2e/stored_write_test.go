@@ -88,7 +88,7 @@ func relay(t *testing.T, address, server string) {
 
 func newArchive(t *testing.T, env ...string) *archive {
 	a := &archive{machine: newMachine(t, env...)}
-	a.Write(passwordFile, "public-test-password-violet-umbrella")
+	a.Write(passwordFile, "public-test-password-violet-umbrella-acorn-cactus-kettle")
 	a.Sh("mkdir target")
 	return a
 }
@@ -134,7 +134,7 @@ func (a *archive) writeFileLists(backup string) {
 func (a *archive) writeMachine(invitation string) {
 	a.python("samples.py", "files", "src")
 	a.Write("scratch/invitation", invitation)
-	a.Write("scratch/password", "correct-horse-and-a-stapler")
+	a.Write("scratch/password", "walrus-pelican-lantern-otter-zebra")
 	a.Must("coffer", "setup", "--yes", "--folder", "src", "--target", a.target, "--paper-key", oldKeyFile,
 		"--vault", "scratch/invitation", "--password-file", "scratch/password")
 	a.Must("coffer", "backup", "--keep", "first")

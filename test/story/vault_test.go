@@ -23,6 +23,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -260,7 +261,7 @@ func (w *world) secretFile(text string) string {
 // newPassword returns a strong password that nobody has used before.
 func (w *world) newPassword() string {
 	w.sequence++
-	return fmt.Sprint("violet-umbrella-and-a-stapler-", w.sequence)
+	return fmt.Sprint("violet-umbrella-acorn-cactus-kettle-", w.sequence)
 }
 
 // cardIn returns the card in the JSON result of a command, or "".
@@ -396,7 +397,13 @@ func (w *world) tryPassword(n int) {
 		return
 	}
 
-	w.mustRun("password", "--try", "--password-file", w.secretFile(v.password))
+	// The password opens nothing after ten tries, or if this machine knows of no copy of a card that another one has made.
+	r := w.coffer("password", "--try", "--password-file", w.secretFile(v.password))
+	hasCause := v.triesExhausted() || (r.status == cli.ExitFailed && w.pc.card != v.card)
+	isExplained := hasCause && strings.Contains(r.String(), "would not open your backups")
+	if r.status != cli.ExitOK && !isExplained {
+		w.failf(fmt.Sprintf("--try with the right password exits with %d", r.status), "after %d tries: %s", v.tries, r)
+	}
 	if !v.triesExhausted() {
 		v.tries = 0
 	}
