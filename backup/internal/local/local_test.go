@@ -3,7 +3,6 @@ package local
 import (
 	"bytes"
 	"os"
-	"path/filepath"
 	"sync"
 	"testing"
 
@@ -105,20 +104,6 @@ func TestProcessesShareNodes(t *testing.T) {
 	service.Add(sum(later), later)
 	if next := open(t, dir); count(t, next, all[0], later) != 2 || count(t, next, all[1:]...) != 0 {
 		t.Error("after a trim, the cache does not have exactly the needed node and the later one")
-	}
-}
-
-func TestFilesOfRC3AreAbsorbed(t *testing.T) {
-	dir := t.TempDir()
-	old := filepath.Join(dir, "0123456789abcdef")
-	must(t, os.WriteFile(old, content(t, open(t, t.TempDir(), nodes...)), 0o600))
-	for range 2 {
-		if n := count(t, open(t, dir), nodes...); n != len(nodes) {
-			t.Errorf("found %d of %d nodes", n, len(nodes))
-		}
-	}
-	if _, err := os.Stat(old); !os.IsNotExist(err) {
-		t.Errorf("the old file is left: %v", err)
 	}
 }
 

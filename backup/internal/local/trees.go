@@ -15,7 +15,6 @@ import (
 	"iter"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 
 	"coffer/backup/internal/chunk"
@@ -23,7 +22,7 @@ import (
 )
 
 const (
-	fileName        = "read" // as in 1.0.0-rc.3
+	fileName        = "read"
 	entryHeaderSize = 32 + 4 // the file is a sequence of entries: id 32, length 4 (little-endian), node
 	tempSuffix      = ".new" // suffix of a file that is being written or deleted
 )
@@ -37,8 +36,6 @@ func encodeEntry(id chunk.ID, node []byte) []byte {
 type Trees struct {
 	Dir string                // empty: nothing is cached
 	Sum func([]byte) chunk.ID // computes the id of a node
-
-	absorb sync.Once
 
 	mu      sync.RWMutex
 	file    *os.File    // nil if it is not open
@@ -88,7 +85,6 @@ func (t *Trees) Has(id chunk.ID) bool {
 	if t.Dir == "" {
 		return false
 	}
-	t.absorb.Do(t.absorbOtherFiles)
 
 	t.mu.RLock()
 	indexed := t.indexed(id)
@@ -280,35 +276,4 @@ func replace(from, to string) error {
 	}
 	defer os.Remove(old)
 	return os.Rename(from, to)
-}
-
-// absorbOtherFiles takes over the files that 1.0.0-rc.3 kept for each source, so that the snapshots on an offline target stay
-// browsable after an upgrade.
-func (t *Trees) absorbOtherFiles() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.catchUp()
-
-	files, _ := os.ReadDir(t.Dir)
-	for _, f := range files {
-		info, err := f.Info()
-		if err == nil && !strings.HasPrefix(f.Name(), fileName) {
-			t.absorbFile(filepath.Join(t.Dir, f.Name()), info.Size())
-		}
-	}
-}
-
-func (t *Trees) absorbFile(path string, size int64) {
-	defer os.Remove(path)
-	file, err := os.Open(path)
-	if err != nil {
-		return
-	}
-	defer file.Close()
-
-	for id, at := range entries(file, 0, size) {
-		if node := t.read(file, id, at); node != nil {
-			t.add(id, node)
-		}
-	}
 }
