@@ -2,7 +2,6 @@
 package advice
 
 import (
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -121,11 +120,3 @@ func (h *Hint) UnmarshalText(text []byte) error {
 
 // Stored is a [Hint] whose JSON is a list of steps, so that it keeps its actions.
 type Stored Hint
-
-// UnmarshalJSON implements [json.Unmarshaler]. It also reads the strings that 1.0.0-rc.3 has stored.
-func (s *Stored) UnmarshalJSON(data []byte) error {
-	if strings.HasPrefix(string(data), `"`) {
-		return json.Unmarshal(data, (*Hint)(s))
-	}
-	return json.Unmarshal(data, (*[]Step)(s))
-}

@@ -36,12 +36,9 @@ func TestStoredHint(t *testing.T) {
 	restore := action.RestoreUnrestored.With(action.From("old"))
 	hint := Do("Get it", restore.For("/a b").AsRoot()).Do("", action.Shell("ls  A")).Say("Done.")
 	var stored Stored
-	for _, form := range []any{hint, Stored(hint)} {
-		data, err := json.Marshal(form)
-		stored = nil
-		if err := errors.Join(err, json.Unmarshal(data, &stored)); err != nil || Hint(stored).String() != hint.String() {
-			t.Errorf("%s is read as %q: %v", data, stored, err)
-		}
+	data, err := json.Marshal(Stored(hint))
+	if err := errors.Join(err, json.Unmarshal(data, &stored)); err != nil || Hint(stored).String() != hint.String() {
+		t.Errorf("%s is read as %q: %v", data, stored, err)
 	}
 	if !Hint(stored).Offers(restore) {
 		t.Error("the action is lost")
