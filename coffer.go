@@ -8,8 +8,12 @@
 package coffer
 
 import (
-	_ "embed" // for ExampleSettings
+	"cmp"
+	_ "embed" // for ExampleSettings and release
 	"runtime/debug"
+	"strconv"
+	"strings"
+	"time"
 )
 
 // Address is the URL of the project's home page, under which releases are published. It is used on recovery sheets,
@@ -22,31 +26,38 @@ const Address = ""
 //go:embed configs/coffer.toml
 var ExampleSettings string
 
+// release is the version of the latest release in this source tree.
+//
+//go:embed packaging/VERSION
+var release string
+
 // Set at build time by packaging/build.sh.
 var version, commitTime string
 
-// Build returns [Version], followed in packaged builds by the Unix time of the commit (as in 1.0.0-rc.1+1798370000)
-// to distinguish commits that share a version.
-func Build() string {
-	if commitTime == "" {
-		return Version()
-	}
-	return Version() + "+" + commitTime
+// Version returns the version of the release, such as 1.0.0-rc.1.
+func Version() string {
+	return cmp.Or(version, strings.TrimSpace(release))
 }
 
-// Version returns the version set at build time, falling back to the VCS revision and then to "devel".
-func Version() string {
-	if version != "" {
-		return version
+// Build returns [Version], followed by the Unix time of the commit (as in 1.0.0-rc.1+1798370000) if that is known, to
+// distinguish commits that share a version.
+func Build() string {
+	if stamp := cmp.Or(commitTime, recordedCommitTime()); stamp != "" {
+		return Version() + "+" + stamp
 	}
+	return Version()
+}
+
+// recordedCommitTime returns the Unix time of the commit that the go command has recorded, or "".
+func recordedCommitTime() string {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
-		return "devel"
+		return ""
 	}
 	for _, s := range info.Settings {
-		if s.Key == "vcs.revision" && len(s.Value) >= 12 {
-			return "devel-" + s.Value[:12]
+		if at, err := time.Parse(time.RFC3339, s.Value); s.Key == "vcs.time" && err == nil {
+			return strconv.FormatInt(at.Unix(), 10)
 		}
 	}
-	return "devel"
+	return ""
 }
