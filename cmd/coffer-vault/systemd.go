@@ -31,6 +31,17 @@ func systemctl(ctx context.Context, args ...string) error {
 	return nil
 }
 
+// checkUnit returns an error if systemd has no unit for the server, as after "go install". It explains why a
+// command of systemctl has failed, and returns nil if it cannot.
+func checkUnit(ctx context.Context) error {
+	state, err := exec.CommandContext(ctx, "systemctl", "show", "--value", "--property=LoadState", unitName).Output()
+	if err != nil || strings.TrimSpace(string(state)) != "not-found" {
+		return nil
+	}
+	return withHint(errors.New("the server cannot start, because its systemd unit, "+unitName+", is not installed"),
+		"install the package coffer-vault, or type in coffer's source folder: make && sudo make install")
+}
+
 // printedError matches what [printError] prints: an error, and perhaps its hint.
 var printedError = regexp.MustCompile(`(?m)^! (.+)(?:\n  (.+))?`)
 

@@ -30,6 +30,9 @@ var ErrNoSystemd = errors.New("systemd is not running here")
 // ErrOnlyAtLogin means that the service runs, but systemd stops it when the user logs out.
 var ErrOnlyAtLogin = errors.New("the service runs, but only while you are logged in")
 
+// errNoUnit means that coffer was installed as a bare program, for example with "go install".
+var errNoUnit = errors.New("the service cannot start, because its systemd unit, coffer.service, is not installed")
+
 // startTimeout is how long [Start] waits for the first answer of the service.
 const startTimeout = 2 * time.Minute
 
@@ -71,7 +74,7 @@ func Start(ctx context.Context, file string, c *config.Settings) error {
 func startUnit(ctx context.Context) error {
 	me, err := user.Current()
 	if !hasSystemd() || os.Geteuid() == 0 || err != nil {
-		return systemctl(ctx, "enable", "--now")
+		return enableUnit(ctx)
 	}
 
 	// Lingering makes systemd run the units of a user who is not logged in.
@@ -87,7 +90,9 @@ func startUnit(ctx context.Context) error {
 
 	turnOn := advice.Do("Lingering is off, and polkit is missing or does not let you turn it on. Type",
 		action.Shell("sudo loginctl enable-linger "+human.ShellWord(me.Username)))
-	switch err := systemctl(ctx, "enable", "--now"); {
+	switch err := enableUnit(ctx); {
+	case errors.Is(err, errNoUnit):
+		return err
 	case err != nil && !lingers:
 		return errhint.Advise(fmt.Errorf("the service did not start: %w", err), turnOn.Do("Then", action.StartService))
 	case err != nil:
@@ -96,6 +101,17 @@ func startUnit(ctx context.Context) error {
 		return errhint.Advise(ErrOnlyAtLogin, turnOn)
 	}
 	return nil
+}
+
+// enableUnit starts the unit, and lets systemd start it from now on.
+func enableUnit(ctx context.Context) error {
+	err := systemctl(ctx, "enable", "--now")
+	if !isMissingUnit(err) {
+		return err
+	}
+	return errhint.Advise(errNoUnit,
+		advice.Do("Install coffer's package, or type in its source folder", action.Shell("make && sudo make install")).
+			Do("Then", action.StartService))
 }
 
 // Stop stops the service, however it was started. It must not be called from within the service, which would end first.
@@ -125,11 +141,14 @@ func Disable(ctx context.Context) error {
 // ignoreMissingUnit returns an error of systemctl, unless that only says that there is no unit. The user may
 // run a bare binary.
 func ignoreMissingUnit(err error) error {
-	if err != nil && noUnit.MatchString(err.Error()) {
+	if isMissingUnit(err) {
 		return nil
 	}
 	return err
 }
+
+// isMissingUnit reports whether an error of systemctl says that there is no unit.
+func isMissingUnit(err error) bool { return err != nil && noUnit.MatchString(err.Error()) }
 
 var noUnit = regexp.MustCompile(`coffer\.service (does not exist|not loaded)`)
 
