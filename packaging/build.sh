@@ -39,6 +39,8 @@ if ! printf '%s\n' "$wanted" "$actual" | sort --version-sort --check=quiet; then
 	echo "Do not distribute them. To use $wanted, run the command again with GOTOOLCHAIN=auto." >&2
 fi
 
+progress() { echo "packages: $1"; }
+
 # compile PACKAGE FILE
 compile() {
 	local flags="-s -w -buildid= -X $module.version=$VERSION -X $module.commitTime=$epoch"
@@ -47,50 +49,24 @@ compile() {
 
 # program CGO NAME
 program() {
-	mkdir -p "$root/usr/bin"
-	CGO_ENABLED=$1 compile "./cmd/$2" "$root/usr/bin/$2$(go env GOEXE)"
+	progress "compiling $2 for $GOOS/$GOARCH"
+	mkdir -p "$prefix/bin"
+	CGO_ENABLED=$1 compile "./cmd/$2" "$prefix/bin/$2$(go env GOEXE)"
 }
 
-# file FROM TO copies a file
-file() { install -Dm644 "$1" "$root/$2"; }
-
-# text TO writes standard input to a file
-text() {
-	mkdir -p "$(dirname "$root/$1")"
-	cat >"$root/$1"
-}
-
-page() { mkdir -p "$root/usr/share/man/man${1##*.}" && gzip -9nc "$1" >"$root/usr/share/man/man${1##*.}/$(basename "$1").gz"; }
+. packaging/layout.sh
 
 client() {
 	program 0 coffer
 	# coffer generates its own man pages and completions, so it is also built for the host
-	local made=$stage/made coffer=$root/usr/bin/coffer p s
+	local coffer=$prefix/bin/coffer
 	if [[ $host != "GOOS=$GOOS GOARCH=$GOARCH" ]]; then
 		coffer=$stage/host
 		(export CGO_ENABLED=0 ${host?} && compile ./cmd/coffer "$coffer")
 	fi
-	"$coffer" man "$made"
-	for p in "$made"/*; do page "$p"; done
-	for s in bash:bash-completion/completions/coffer zsh:zsh/vendor-completions/_coffer fish:fish/vendor_completions.d/coffer.fish; do
-		"$coffer" completion "${s%%:*}" | text "usr/share/${s#*:}"
-	done
-	file configs/coffer.toml usr/share/doc/coffer/examples/coffer.toml
-	for f in docs/json/*.json; do file "$f" "usr/share/doc/coffer/json/${f##*/}"; done
-	packaging/restore.sh "$root/usr/lib/coffer/restore" ${RESTORE:-linux/amd64 darwin/amd64 darwin/arm64 windows/amd64}
-	[[ $GOOS == linux ]] || return 0
-	ln -s coffer "$root/usr/bin/cofferd"
-	page packaging/man/cofferd.8
-	file packaging/coffer.desktop usr/share/applications/coffer.desktop
-	file app/web/assets/icon.svg usr/share/icons/hicolor/scalable/apps/coffer.svg
-	for u in systemd/system/coffer{,-notify}.service; do file "$u" "usr/lib/systemd/system/${u##*/}"; done
-	for u in systemd/user/*; do file "$u" "usr/lib/systemd/user/${u##*/}"; done
-	printf 'disable %s\n' coffer.service | text usr/lib/systemd/system-preset/90-coffer.preset
-	printf 'disable %s\n' coffer.service | text usr/lib/systemd/user-preset/90-coffer.preset
-	for f in configs/monitoring/coffer{.rules.yml,.dashboard.json}; do file "$f" "usr/share/doc/coffer/monitoring/${f##*/}"; done
-	services=coffer.service users=coffer.service
-	links="-name coffer.service"
-	next="To get started, open coffer from your menu.\\\\nTo back up your files in a terminal, type: coffer setup\\\\nTo recover the files of a lost computer, type: coffer recover"
+	client_files "$coffer"
+	progress "building the restore programs for backup disks"
+	packaging/restore.sh "$prefix/lib/coffer/restore" ${RESTORE:-linux/amd64 darwin/amd64 darwin/arm64 windows/amd64}
 }
 
 vault() {
@@ -101,19 +77,12 @@ vault() {
 		esac
 	fi
 	program 1 coffer-vault
-	file systemd/system/coffer-vault.service usr/lib/systemd/system/coffer-vault.service
-	printf 'disable coffer-vault.service\n' | text usr/lib/systemd/system-preset/90-coffer-vault.preset
-	grep coffer-vault systemd/sysusers.d/coffer.conf | text usr/lib/sysusers.d/coffer-vault.conf
-	page packaging/man/coffer-vault.8
-	for f in configs/monitoring/coffer-vault{.rules.yml,.dashboard.json}; do file "$f" "usr/share/doc/coffer-vault/monitoring/${f##*/}"; done
-	services=coffer-vault.service users=
-	links="-name coffer-vault.service"
-	next="To start this server, type: sudo coffer-vault up"
+	vault_files
 }
 
 # papers NAME adds the licences, the changelog, the documents, and for each program a list of its Go modules
 papers() {
-	local doc=usr/share/doc/$1
+	local doc=share/doc/$1
 	file LICENSE "$doc/copyright"
 	packaging/notices.sh | text "$doc/LICENCES.txt"
 	{
@@ -122,18 +91,16 @@ papers() {
 		printf '\n -- The coffer authors <coffer@localhost>  %s\n' "$(date -R -d "@$epoch")"
 	} | gzip -9n | text "$doc/changelog.gz"
 	for f in docs/*.md docs/*/*.md docs/design/decisions/*.md; do file "$f" "$doc/${f#docs/}"; done
-	for f in "$root"/usr/bin/*; do
+	for f in "$prefix"/bin/*; do
 		[[ ! -L $f ]] || continue
-		"$tools/cyclonedx-gomod" bin -json -noserial -notimestamp -std -version "$VERSION" -output "$root/$doc/${f##*/}.cdx.json" "$f" 2>/dev/null
+		"$tools/cyclonedx-gomod" bin -json -noserial -notimestamp -std -version "$VERSION" -output "$prefix/$doc/${f##*/}.cdx.json" "$f" 2>/dev/null
 	done
 }
 
 # package NAME FORMAT
 package() {
-	for s in postinst prerm postrm; do
-		sed -e "s/@NAME@/$1/g; s/@SERVICES@/$services/; s/@USERS@/$users/; s/@LINKS@/$links/; s/@NEXT@/$next/" "packaging/$s" >"$work/$s"
-	done
-	(cd "$work" && "$tools/nfpm" package --config "$OLDPWD/packaging/$1.yaml" --packager "$2" --target "$out/$1_$GOARCH.$2")
+	for s in postinst prerm postrm; do hook "$1" "$s" /usr >"$work/$s"; done
+	(cd "$work" && "$tools/nfpm" package --config "$OLDPWD/packaging/$1.yaml" --packager "$2" --target "$out/$1_$GOARCH.$2" >/dev/null)
 }
 
 # archive NAME writes a tar.gz to unpack in /usr/local, or for Windows a zip with the programs. The
@@ -176,7 +143,7 @@ image() {
 }
 
 for name in "${names[@]}"; do
-	work=$stage/$name root=$stage/$name/root
+	work=$stage/$name root=$stage/$name/root prefix=$stage/$name/root/usr
 	mkdir -p "$root"
 	formats=${FORMATS:-deb rpm tar.gz image}
 	case $name in
@@ -187,6 +154,7 @@ for name in "${names[@]}"; do
 	papers "$name"
 	find "$root" -exec touch -h -d "@$epoch" {} +
 	for format in $formats; do
+		progress "writing $name as $format"
 		case $GOOS-$format in
 		darwin-tar.gz)
 			archive "$name"
