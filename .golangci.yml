@@ -2,7 +2,7 @@
 version: "2"
 
 run:
-  build-tags: [exhaustive, kernel, kubernetes, lint, pebblegozstd]
+  build-tags: [exhaustive, kernel, kubernetes, lint, netgo, osusergo, pebblegozstd]
   relative-path-mode: cfg
   allow-parallel-runners: true
 

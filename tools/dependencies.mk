@@ -2,15 +2,17 @@
 
 ##@ Dependencies
 
-.PHONY: need-demo need-test need-reader need-full
+.PHONY: need-demo need-test need-reader need-slow need-full
 need-demo:
 	@.ci/need $(DEMO_PACKAGES)
 need-test:
 	@.ci/need $(TEST_PACKAGES)
 need-reader:
 	@.ci/need $(TEST_PACKAGES) $(READER_PACKAGES)
-need-full: tools $(TOOLS)/weed $(TOOLS)/garage .cache/mysql/bin/mysqld .cache/sdk/node_modules/.package-lock.json
-	@.ci/need $(TEST_PACKAGES) $(FULL_PACKAGES)
+need-slow: $(addprefix $(TOOLS)/,gotestsum mc minio rclone s5cmd weed)
+	@.ci/need $(TEST_PACKAGES) $(SLOW_PACKAGES)
+need-full: need-slow tools $(TOOLS)/garage .cache/mysql/bin/mysqld .cache/sdk/node_modules/.package-lock.json
+	@.ci/need $(NIGHTLY_PACKAGES)
 	@packaging/libraries.sh
 
 .PHONY: tools
@@ -18,7 +20,7 @@ tools: $(addprefix $(TOOLS)/,gotestsum mc minio rclone restic s5cmd) $(PACKAGING
 
 # Go would download the modules by itself, but would print a line for each.
 .cache/modules: go.sum
-	@tools/quietly.sh "test: downloading Go modules (once)" go mod download
+	@tools/quietly.sh "go: downloading the modules (once)" go mod download
 	@touch $@
 
 # Most tools take minutes to build, so they come from conda-forge if it has them and micromamba is installed.
@@ -33,9 +35,7 @@ define from-conda-forge
 	@rm -r $@.conda
 endef
 
-# Nobody debugs the tools, and debug information makes their build slower. The standard library keeps its usual flags
-# so that it is compiled only once.
-TOOL_FLAGS := -gcflags=all=-dwarf=false -gcflags=std= -ldflags='-s -w'
+TOOL_FLAGS := -ldflags='-s -w'
 
 ifdef MICROMAMBA
 $(TOOLS)/mc: PKG = minio-client=2025.08.13.08.35.41
@@ -55,17 +55,17 @@ endif
 
 # conda-forge's restic is a release behind, whereas the import and the benchmarks must be tested with the current one.
 $(TOOLS)/restic: tools/restic/go.mod
-	@echo "tools: building restic (once; a minute)"
-	@$(COMPILER) -C tools/restic build $(TOOL_FLAGS) -o $(CURDIR)/$@ github.com/restic/restic/cmd/restic
+	@tools/quietly.sh "tools: building restic (once; a minute)" \
+	  env $(COMPILER) -C tools/restic build $(TOOL_FLAGS) -o $(CURDIR)/$@ github.com/restic/restic/cmd/restic
 
 $(TOOLS)/nfpm: PKG = github.com/goreleaser/nfpm/v2/cmd/nfpm
 $(TOOLS)/cyclonedx-gomod: PKG = github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod
 $(TOOLS)/nfpm $(TOOLS)/cyclonedx-gomod: tools/packaging/go.mod
-	@echo "tools: building $(notdir $@) (once; a minute)"
-	@$(COMPILER) -C tools/packaging build -o $(CURDIR)/$@ $(PKG)
+	@tools/quietly.sh "tools: building $(notdir $@) (once; a minute)" \
+	  env $(COMPILER) -C tools/packaging build -o $(CURDIR)/$@ $(PKG)
 
 $(TOOLS)/image: tools/image/go.mod tools/image/main.go
-	@$(COMPILER) -C tools/image build -o $(CURDIR)/$@ .
+	@tools/quietly.sh "tools: building the image builder" env $(COMPILER) -C tools/image build -o $(CURDIR)/$@ .
 
 # "go install" ignores the toolchain in go.mod, and golangci-lint cannot check code that is newer than its own compiler.
 INSTALL_TOOL = GOBIN=$(CURDIR)/$(TOOLS) GOTOOLCHAIN=$$(go env GOVERSION) $(COMPILER) install
@@ -73,6 +73,7 @@ INSTALL_TOOL = GOBIN=$(CURDIR)/$(TOOLS) GOTOOLCHAIN=$$(go env GOVERSION) $(COMPI
 $(TOOLS)/gotestsum:
 	@tools/quietly.sh "tools: building gotestsum (once)" env $(INSTALL_TOOL) gotest.tools/gotestsum@v1.13.0
 
+# conda-forge's build is too old for this Go.
 $(TOOLS)/golangci-lint: tools/dependencies.mk
 	@tools/quietly.sh "tools: building golangci-lint (once; a few minutes)" \
 	  env $(INSTALL_TOOL) github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.16.0
@@ -82,8 +83,8 @@ $(TOOLS)/rclone: tools/rclone/go.mod
 ifdef MICROMAMBA
 	$(call from-conda-forge,rclone)
 else
-	@echo "tools: building rclone (once; a few minutes)"
-	@$(COMPILER) -C tools/rclone build $(TOOL_FLAGS) -o $(CURDIR)/$@ github.com/rclone/rclone
+	@tools/quietly.sh "tools: building rclone (once; a few minutes)" \
+	  env $(COMPILER) -C tools/rclone build $(TOOL_FLAGS) -o $(CURDIR)/$@ github.com/rclone/rclone
 endif
 
 # SeaweedFS, the second S3 server of the slow tests.
@@ -98,7 +99,8 @@ $(TOOLS)/garage:
 .cache/mysql/bin/mysqld:
 	$(if $(MICROMAMBA),,$(error MySQL 8 comes from conda-forge because Debian has only MariaDB: install micromamba))
 	rm -rf .cache/mysql
-	micromamba create -q -y -p $(CURDIR)/.cache/mysql -c conda-forge mysql-server=8 mysql-client=8
+	@tools/quietly.sh "tools: downloading MySQL from conda-forge (once)" \
+	  micromamba create -q -y -p $(CURDIR)/.cache/mysql -c conda-forge mysql-server=8 mysql-client=8
 
 .cache/kubernetes/bin/kubelet:
 	$(if $(MICROMAMBA),,$(error Kubernetes comes from conda-forge because Debian has only kubectl: install micromamba))

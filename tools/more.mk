@@ -2,13 +2,15 @@
 
 ##@ More tests
 
-# "make test-full" overwrites the results of "make test", so tools/rest.sh reads a copy.
-.PHONY: test-rest
-test-rest: ## after "make test", run only what "make test-full" adds to it
-	@$(MAKE) --no-print-directory test-full FULL_FLAGS="-exec '$(CURDIR)/tools/rest.sh $(CURDIR)/.cache/short.json'"
+# This run overwrites the results of "make test", so tools/rest.sh reads a copy.
+.PHONY: test-slow
+test-slow: export COFFER_TESTS = ci
+test-slow: need-slow ## after "make test", run all other tests but the nightly ones, as CI does; needs root, npm and micromamba
+	@$(COMPILER) list -test -export $(PACKAGES) >/dev/null
+	@$(SLOW_TEST) -exec '$(CURDIR)/tools/rest.sh $(CURDIR)/.cache/short.json'
 
 .PHONY: slowest
-slowest: ## list the slowest tests of the last "make test" or "make test-full"
+slowest: ## list the slowest tests of the last run of the tests
 	@$(TOOLS)/gotestsum tool slowest --jsonfile .cache/test.json --num 30
 
 .PHONY: cover
@@ -22,29 +24,28 @@ test-reader: need-reader all ## check the independent reader against coffer, and
 
 .PHONY: test-kernel
 test-kernel: .cache/guest/root.img ## pull disks, cut the power and hang shares in a guest with a real kernel (ACCEL=kvm)
-	go test -vet=off -tags kernel,pebblegozstd -count=1 -timeout 40m -v ./test/kernel
+	go test -vet=off -tags kernel,$(TAGS) -count=1 -timeout 40m -v ./test/kernel
 
 .PHONY: test-kubernetes
 test-kubernetes: images .cache/kubernetes/bin/kubelet $(TOOLS)/minio $(TOOLS)/mc ## fail the S3 gateway over on a real Kubernetes node; needs root and cgroup v1
 	@.ci/need busybox-static containerd containernetworking-plugins curl iproute2 iptables runc
-	go test -tags kubernetes,pebblegozstd -count=1 -timeout 30m -v -exec $(CURDIR)/test/kubernetes/cluster.sh ./test/kubernetes
+	go test -tags kubernetes,$(TAGS) -count=1 -timeout 30m -v -exec $(CURDIR)/test/kubernetes/cluster.sh ./test/kubernetes
 
 # Code that only Linux calls looks unused elsewhere.
 CROSS_LINT := $(TOOLS)/golangci-lint run --disable unused
 
 cross cross-windows: export CGO_ENABLED = 0
 
-.PHONY: cross-windows
-cross-windows: $(TOOLS)/golangci-lint ## build coffer for Windows, and lint all code and tests for it
-	GOOS=windows $(COMPILER) build -o /dev/null ./cmd/coffer
-	GOOS=windows $(CROSS_LINT)
-
-# Only compile errors matter here, and the compiler is much faster without optimization. Windows keeps it because
-# "make test-full" needs the same packages for Wine.
+# Only compile errors matter here, and the compiler is much faster without optimization.
 UNOPTIMIZED := GOFLAGS="$(GOFLAGS) '-gcflags=all=-N -l -dwarf=false'"
+
+.PHONY: cross-windows
+cross-windows: $(TOOLS)/golangci-lint ## type-check and lint all code and tests for Windows
+	GOOS=windows GOGC=400 $(UNOPTIMIZED) $(CROSS_LINT)
 
 .PHONY: cross
 cross: cross-windows ## also build for the other systems, and lint for macOS and WebAssembly
+	GOOS=windows $(UNOPTIMIZED) $(COMPILER) build -o /dev/null ./cmd/coffer
 	GOOS=linux GOARCH=arm64 $(UNOPTIMIZED) $(COMPILER) build -o /dev/null ./cmd/coffer
 	GOOS=freebsd $(UNOPTIMIZED) $(COMPILER) build -o /dev/null ./cmd/coffer
 	GOOS=darwin GOARCH=arm64 $(UNOPTIMIZED) $(COMPILER) build -o /dev/null ./cmd/coffer
@@ -52,9 +53,9 @@ cross: cross-windows ## also build for the other systems, and lint for macOS and
 	GOOS=js GOARCH=wasm $(CROSS_LINT) ./cmd/coffer-restore
 
 .PHONY: test-release
-test-release: need-full .cache/debian.tar ## run what CI leaves out: all random rounds, signed releases, Android, Kotlin, and -race on the slow tests
+test-release: need-full .cache/debian.tar ## run what the nightly tests leave out: all random rounds, signed releases, Android, Kotlin, and -race on the slow tests
 	@.ci/need libc6-arm64-cross qemu-user
-	$(GOTESTSUM) -- -tags exhaustive,pebblegozstd $(TEST_FLAGS) -timeout 0 -p 2 -parallel 3 $(PACKAGES)
+	$(GOTESTSUM) -- -tags exhaustive,$(TAGS) $(TEST_FLAGS) -timeout 0 -p 2 -parallel 3 $(PACKAGES)
 	$(RACE_TEST) -timeout 0 -skip Stories $(RACE_PACKAGES)
 
 ##@ Randomized searches
@@ -92,7 +93,7 @@ chaos: ROUNDS ?= 3
 chaos: FLOOD ?= 1m
 chaos: ## the vault under kill -9, partitions, full and restored disks, floods, midnights, changing servers, and a hostile server (ROUNDS=3 FLOOD=1m)
 	@.ci/need softhsm2 iproute2
-	go test -tags exhaustive,pebblegozstd -count=1 -timeout 0 -v ./test/chaos -args -rounds=$(ROUNDS) -flood=$(FLOOD)
+	go test -tags exhaustive,$(TAGS) -count=1 -timeout 0 -v ./test/chaos -args -rounds=$(ROUNDS) -flood=$(FLOOD)
 
 .PHONY: chaos-backup
 chaos-backup: SEED ?= 1
@@ -128,16 +129,16 @@ chaos-s3: need-test $(TOOLS)/minio ## the S3 gateway under kill -9, late request
 chaos-disks: CUTS ?= 40
 chaos-disks: SEED ?= 1
 chaos-disks: .cache/guest/root.img ## pulled cables and power cuts at any write; on NTFS only after the last one (CUTS=40 SEED=n ACCEL=kvm)
-	go test -tags kernel,pebblegozstd -count=1 -timeout 0 -v -run TestCuts ./test/kernel -args -cuts=$(CUTS) -seed=$(SEED) \
+	go test -tags kernel,$(TAGS) -count=1 -timeout 0 -v -run TestCuts ./test/kernel -args -cuts=$(CUTS) -seed=$(SEED) \
 	  -anytime -only=fat32,exfat,ext4,luks
-	go test -tags kernel,pebblegozstd -count=1 -timeout 0 -v -run TestCuts ./test/kernel -args -cuts=$(CUTS) -seed=$(SEED) -only=ntfs
+	go test -tags kernel,$(TAGS) -count=1 -timeout 0 -v -run TestCuts ./test/kernel -args -cuts=$(CUTS) -seed=$(SEED) -only=ntfs
 
 .PHONY: chaos-sectors
 chaos-sectors: MEGABYTES ?= 1000
 chaos-sectors: SECTORS ?= 100
 chaos-sectors: SEEDS ?= 20
 chaos-sectors: .cache/guest/root.img ## recover from ext4 and exFAT with bad sectors, with and without parity (MEGABYTES=1000 SECTORS=100 SEEDS=20 ACCEL=kvm)
-	go test -tags kernel,pebblegozstd -count=1 -timeout 0 -v -run TestScatteredSectors ./test/kernel -args \
+	go test -tags kernel,$(TAGS) -count=1 -timeout 0 -v -run TestScatteredSectors ./test/kernel -args \
 	  -megabytes=$(MEGABYTES) -sectors=$(SECTORS) -seeds=$(SEEDS)
 
 .PHONY: chaos-hsm
@@ -202,13 +203,14 @@ bench-phone: ## the memory use of an app's backup of 2 GB, the upload for 100 ne
 bench-vault: ## recoveries, guesses, an app with 100,000 users, 200,000 abandoned accounts, and a start with a million accounts (ARGS="-users 5000")
 	@.ci/need softhsm2
 	go run ./test/bench/vault $(ARGS)
-	go test -count=1 -tags exhaustive,pebblegozstd -timeout 20m -v -run TestManyAccounts ./vault/internal/ledger
+	go test -count=1 -tags exhaustive,$(TAGS) -timeout 20m -v -run TestManyAccounts ./vault/internal/ledger
 
 ##@ Releases and documentation
 
 .PHONY: restore
 restore: ## build the recovery page and the restore program for disks into bin/restore/; includes the HEIC decoder if npm can download it
-	LIBHEIF=$(or $(LIBHEIF),optional) VERSION=development ADDRESS=$$(sed -n 's/.*Address = "\(.*\)"/\1/p' coffer.go) \
+	@echo "build: compiling the restore programs for backup disks"
+	@LIBHEIF=$(or $(LIBHEIF),optional) VERSION=$$(<packaging/VERSION) ADDRESS=$$(sed -n 's/.*Address = "\(.*\)"/\1/p' coffer.go) \
 	  packaging/restore.sh $(BIN)/restore $$(go env GOOS)/$$(go env GOARCH)
 
 # A release and its tools are built with exactly the compiler that go.mod specifies.
@@ -226,7 +228,7 @@ stored-target: STORED = $(CURDIR)/testdata/releases/$(or $(VERSION),$(error spec
 stored-target: need-reader $(TOOLS)/minio ## write testdata/releases/VERSION, once per release; needs root (VERSION=1.2.3)
 	@test ! -e $(STORED) || { echo "$(STORED) already exists and must never change." >&2; exit 1; }
 	unshare --uts sh -c 'hostname stored-release && exec "$$@"' sh \
-	  go test -count=1 $(TEST_FLAGS) -tags exhaustive,pebblegozstd -run '^TestStoreRelease$$' ./test/e2e -args -store-in=$(STORED)
+	  go test -count=1 $(TEST_FLAGS) -tags exhaustive,$(TAGS) -run '^TestStoreRelease$$' ./test/e2e -args -store-in=$(STORED)
 
 .PHONY: pictures
 pictures: need-full ## save screenshots of the web UI and the wizard in .cache/pictures: wide and narrow, light and dark

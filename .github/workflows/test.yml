@@ -1,5 +1,5 @@
 # This workflow has never run. Only actionlint has checked it. The tests have run only on Debian 12, so expect failures
-# on macOS and Windows at first. .ci/run has the full set of tests.
+# on macOS and Windows at first.
 name: test
 
 on:
@@ -7,7 +7,7 @@ on:
     branches: [main]
   pull_request:
   schedule:
-    - cron: "17 4 * * 1" # new vulnerabilities appear without a commit
+    - cron: "17 4 * * *" # for the nightly tests, and because new vulnerabilities appear without a commit
 
 permissions:
   contents: read
@@ -32,13 +32,31 @@ jobs:
           go-version-file: go.mod
       - name: Test as root, with SoftHSM and MinIO
         if: runner.os == 'Linux'
-        run: sudo env "PATH=$PATH" make check test
+        run: sudo env "PATH=$PATH" make check test PACKAGES=./...
       - name: Run the race detector on the most concurrent packages
         if: runner.os == 'Linux'
         run: sudo env "PATH=$PATH" make test-race PACKAGES='./daemon ./daemon/service ./proxy ./backup/internal/store'
       - name: Run the tests that need only Go
         if: runner.os != 'Linux'
         run: go test -short -timeout 60m ./...
+
+  nightly:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-latest
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.mod
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
+      - uses: mamba-org/setup-micromamba@v2
+      - run: sudo env "PATH=$PATH" .ci/nightly
 
   govulncheck:
     runs-on: ubuntu-latest

@@ -45,6 +45,7 @@ type site struct {
 
 // newSite boots the computers of the guide. Only the provider's MinIO and the clone on admin are in place.
 func newSite(t *testing.T) *site {
+	need.Nightly(t)
 	need.Programs(t, "/usr/sbin/sshd", "promtool", "aws")
 	need.SoftHSM(t)
 	guide, err := os.ReadFile("../../docs/how-to/" + deployGuide)

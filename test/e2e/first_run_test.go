@@ -6,11 +6,13 @@ import (
 	"strings"
 	"testing"
 
+	"coffer/test/need"
 	"coffer/test/testuser"
 )
 
 // TestFirstRunAfterInstall installs the packages on a machine without polkit. Each step says what to type next.
 func TestFirstRunAfterInstall(t *testing.T) {
+	need.Nightly(t)
 	t.Parallel()
 	b := boot(t)
 	for name, next := range map[string]string{"coffer": "type: coffer setup\n", "coffer-vault": "type: sudo coffer-vault up\n"} {

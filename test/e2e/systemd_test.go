@@ -46,6 +46,9 @@ type systemdMachine struct {
 // boot starts a machine, and installs packages on it. It stops when the test ends.
 func boot(t testing.TB, install ...string) *systemdMachine {
 	t.Helper()
+	if len(install) > 0 {
+		need.Nightly(t)
+	}
 	need.Disks(t)
 	need.Programs(t, "systemd-analyze", "/usr/lib/polkit-1/polkitd", "udisksctl", "desktop-file-validate")
 	b := &systemdMachine{Machine: testuser.New(t)}
@@ -56,7 +59,7 @@ func boot(t testing.TB, install ...string) *systemdMachine {
 		return b.PID != ""
 	})
 	b.Home, b.Wrapper = "/proc/"+b.PID+"/root", []string{"nsenter", "--target", b.PID, "--all", "--"}
-	b.Env = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "LANG=C.UTF-8", "SYSTEMD_PAGER=", "TERM=dumb"}
+	b.Env = []string{"PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "LANG=C.UTF-8", "SYSTEMD_PAGER=", "TERM=dumb"}
 	t.Cleanup(func() {
 		if t.Failed() && !b.system.Exited() {
 			t.Log(b.Must("journalctl", "-n", "40", "-o", "cat"))

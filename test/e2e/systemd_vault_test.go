@@ -12,7 +12,7 @@ import (
 func TestSystemdVault(t *testing.T) {
 	t.Parallel()
 	const unit, dir = "coffer-vault.service", "/var/lib/coffer-vault/"
-	b := boot(t, "coffer-vault")
+	b := bootInstalled(t)
 	becomes := func(state string) {
 		t.Helper()
 		b.WaitForOutput(0, state, "systemctl", "show", "-p", "ActiveState", unit)
@@ -64,7 +64,7 @@ func TestSystemdVault(t *testing.T) {
 func TestSystemdPKCS11(t *testing.T) {
 	t.Parallel()
 	const library = "/usr/lib/softhsm/libsofthsm2.so"
-	b := boot(t, "coffer-vault")
+	b := bootInstalled(t)
 	b.Sh("echo 123456 >/etc/pin; softhsm2-util --init-token --free --label coffer --so-pin 12345678 --pin 123456")
 
 	// Between two attempts, systemd must not restart the server with the old permissions.
@@ -104,7 +104,7 @@ func TestSystemdTPM(t *testing.T) {
 		inTPM  = "The keys are in this computer's TPM."
 		dropIn = "/etc/systemd/system/coffer-vault.service.d/tpm.conf"
 	)
-	b := boot(t, "coffer-vault")
+	b := bootInstalled(t)
 	up := func(want string, usesTPM bool, flags ...string) {
 		t.Helper()
 		if out := b.Must("coffer-vault", append([]string{"up"}, flags...)...); !testuser.Contains(out, want) {

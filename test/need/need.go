@@ -1,14 +1,19 @@
 // Package need lets a test declare what it needs besides Go and gcc: a program, a privilege, or more time than "make
 // test" can spare. It is the only package that skips tests, so that every skip has a stated reason.
 //
-// With -short, which "make test" passes, a test is skipped if it calls [Slow] or needs a heavy program. That is the case
-// even when the program is installed, so that a short run does the same work on every machine.
+// Tests have three tiers, and what a test needs decides its tier whether or not that is installed, so that a run does the same
+// work on every machine:
 //
-// A test whose needs are not met is skipped as well, unless COFFER_TESTS is set to "all", as it is by the Makefile. The
-// test then fails instead, except that an ordinary user's short run may still skip the tests that need privileges.
+//   - Short tests run with -short, which "make test" passes.
+//   - Slow tests call [Slow] or need a heavy program. CI runs them too.
+//   - Nightly tests call [Nightly] or need a program that is off the main path. They are skipped if COFFER_TESTS is "ci".
+//
+// A test whose needs are not met is skipped as well, unless COFFER_TESTS is set, as it is by the Makefile. The test then
+// fails instead, except that an ordinary user's short run may still skip the tests that need privileges.
 package need
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
@@ -28,67 +33,6 @@ const OuterUser = "COFFER_TEST_OUTER_USER"
 // SoftHSMLibrary is the PKCS#11 module in Debian's package.
 const SoftHSMLibrary = "/usr/lib/softhsm/libsofthsm2.so"
 
-// light has the Debian package of each program that "make test" installs.
-var light = map[string]string{
-	"/bin/busybox":     "busybox-static",
-	"/usr/bin/python3": "python3",
-	"/usr/bin/rclone":  "rclone",
-	"/usr/sbin/sshd":   "openssh-server",
-	"bindfs":           "bindfs",
-	"certutil":         "libnss3-tools",
-	"curl":             "curl",
-	"dbus-daemon":      "dbus-daemon",
-	"fusermount3":      "fuse3",
-	"getfattr":         "attr",
-	"ip":               "iproute2",
-	"mandoc":           "mandoc",
-	"mergerfs":         "mergerfs",
-	"mkfs.btrfs":       "btrfs-progs",
-	"mkfs.exfat":       "exfatprogs",
-	"mkfs.ext4":        "e2fsprogs",
-	"mount.exfat-fuse": "exfat-fuse",
-	"openssl":          "openssl",
-	"pdftotext":        "poppler-utils",
-	"python3":          "python3",
-	"softhsm2-util":    "softhsm2",
-	"sqlite3":          "sqlite3",
-	"ssh":              "openssh-client",
-	"strace":           "strace",
-	"swtpm":            "swtpm",
-	"zbarimg":          "zbar-tools",
-	SoftHSMLibrary:     "softhsm2",
-}
-
-// heavy has the Debian package of each program that only "make test-full" installs.
-var heavy = map[string]string{
-	"/usr/lib/polkit-1/polkitd":            "polkitd",
-	"/usr/lib/postgresql":                  "postgresql",
-	"/usr/lib/python3/dist-packages/boto3": "python3-boto3",
-	"/usr/lib/python3/dist-packages/cbor2": "python3-cbor2",
-	"/usr/sbin/mariadbd":                   "mariadb-server",
-	"/usr/share/java/sqlite-jdbc.jar":      "libxerial-sqlite-jdbc-java",
-	"/usr/bin/aws":                         "awscli",
-	"aws":                                  "awscli",
-	"bwrap":                                "bubblewrap",
-	"gocryptfs":                            "gocryptfs",
-	"chromium":                             "chromium",
-	"clang":                                "clang",
-	"desktop-file-validate":                "desktop-file-utils",
-	"docker":                               "docker.io",
-	"docker-compose":                       "docker-compose",
-	"firefox-esr":                          "firefox-esr",
-	"javac":                                "default-jdk-headless",
-	"podman":                               "podman",
-	"promtool":                             "prometheus",
-	"rpm":                                  "rpm",
-	"ruby":                                 "ruby",
-	"s3cmd":                                "s3cmd",
-	"s3fs":                                 "s3fs",
-	"systemd-analyze":                      "systemd",
-	"udisksctl":                            "udisks2",
-	"wine":                                 "wine",
-}
-
 // searchPath is PATH before tests have changed it.
 var searchPath = filepath.SplitList(os.Getenv("PATH"))
 
@@ -101,6 +45,18 @@ func Slow(t testing.TB) {
 	}
 }
 
+// Nightly marks a test that is off the main path and too costly for CI. "make test-full" runs it, and so does .ci/nightly.
+func Nightly(t testing.TB) {
+	t.Helper()
+	Slow(t)
+	if InCI() {
+		t.Skipf(`nightly; "make test-full" runs it`)
+	}
+}
+
+// InCI reports whether the nightly tests are left out. A slow test may then try fewer of its cases.
+func InCI() bool { return os.Getenv(modeVariable) == "ci" }
+
 // Flag marks an experiment that only its own make target runs, by setting the flag with this name.
 func Flag(t testing.TB, isSet bool, name string) {
 	t.Helper()
@@ -110,7 +66,7 @@ func Flag(t testing.TB, isSet bool, name string) {
 }
 
 // Short is like [testing.Short], but also works in benchmark programs, which are not built by "go test". In a short run
-// it marks t, so that "make test-rest" runs the test again in full.
+// it marks t, so that "make test-slow" runs the test again in full.
 func Short(t testing.TB) bool {
 	if !testing.Testing() || !testing.Short() {
 		return false
@@ -128,20 +84,23 @@ func Rounds(t testing.TB, short, full int) int {
 }
 
 // Programs declares that the test needs the given programs, each a command in PATH or an absolute path. They must be
-// listed in light or heavy.
+// listed in programs.go.
 func Programs(t testing.TB, names ...string) {
 	t.Helper()
 	for _, name := range names {
-		debianPackage, isHeavy := heavy[name]
-		if !isHeavy {
-			debianPackage = light[name]
+		if nightly[name] != "" {
+			Nightly(t)
 		}
+		if heavy[name] != "" {
+			Slow(t)
+		}
+	}
 
+	for _, name := range names {
+		debianPackage := cmp.Or(light[name], heavy[name], nightly[name])
 		switch {
 		case debianPackage == "":
 			t.Fatalf("add %s to a table in test/need, and its package to the Makefile", name)
-		case isHeavy && Short(t):
-			t.Skipf(`needs %s; "make test-full" runs it`, name)
 		case !Installed(name):
 			missing(t, fmt.Sprintf("%s (Debian package %s)", name, debianPackage))
 		}
@@ -169,12 +128,15 @@ func SoftHSM(t testing.TB) {
 
 // Tool declares that the test needs a file that the Makefile builds or downloads. Because that can take minutes, a
 // plain "go test" skips the test if the file is missing; when the test must run, the caller builds it. Every tool
-// except MinIO is heavy.
+// except MinIO is heavy or nightly.
 func Tool(t testing.TB, path string) {
 	t.Helper()
 	name := filepath.Base(path)
-	if name != "minio" && Short(t) {
-		t.Skipf(`needs %s; "make test-full" runs it`, name)
+	switch {
+	case slices.Contains(heavyTools, name):
+		Slow(t)
+	case name != "minio":
+		Nightly(t)
 	}
 	if os.Getenv(modeVariable) == "" && !exists(path) {
 		missing(t, name+` (run "make test-full")`)

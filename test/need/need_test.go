@@ -35,6 +35,7 @@ func TestModes(t *testing.T) {
 
 	sqlite := func(t testing.TB) { Programs(t, "sqlite3") }
 	wine := func(t testing.TB) { Programs(t, "wine") }
+	chromium := func(t testing.TB) { Programs(t, "chromium") }
 	minio := func(t testing.TB) { Tool(t, "/absent/minio") }
 	restic := func(t testing.TB) { Tool(t, "/absent/restic") }
 
@@ -51,14 +52,20 @@ func TestModes(t *testing.T) {
 		{"all", true, sqlite, "fail: needs sqlite3"},
 		{"all", false, sqlite, "fail: needs sqlite3"},
 		{"", false, wine, "skip: needs wine"},
-		{"all", true, wine, "skip: needs wine"},
+		{"all", true, wine, "skip: slow"},
+		{"ci", false, wine, "skip: nightly"},
+		{"ci", false, chromium, "fail: needs chromium"},
+		{"ci", true, chromium, "skip: slow"},
+		{"ci", false, restic, "skip: nightly"},
+		{"ci", false, Slow, "runs"},
+		{"all", false, Nightly, "runs"},
 		{"all", false, wine, "fail: needs wine"},
 		{"", false, Root, "skip: needs root"},
 		{"all", true, Root, "skip: needs root"},
 		{"all", false, Root, "fail: needs root"},
 		{"", false, minio, "skip: needs minio"},
 		{"all", true, minio, "runs"},
-		{"all", true, restic, "skip: needs restic"},
+		{"all", true, restic, "skip: slow"},
 		{"all", false, restic, "runs"},
 		{"all", true, Slow, "skip: slow"},
 		{"all", false, Slow, "runs"},
@@ -88,7 +95,8 @@ func TestMakefileInstallsPrograms(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	for variable, table := range map[string]map[string]string{"TEST_PACKAGES": light, "FULL_PACKAGES": heavy} {
+	tables := map[string]map[string]string{"TEST_PACKAGES": light, "SLOW_PACKAGES": heavy, "NIGHTLY_PACKAGES": nightly}
+	for variable, table := range tables {
 		definition := regexp.MustCompile(variable + ` :=(.*\\\n)*.*`).Find(makefile)
 		installed := strings.Fields(string(definition))
 		for _, name := range table {

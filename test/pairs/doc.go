@@ -7,6 +7,6 @@
 // There is no model of what an operation does. The result has to equal that of running the two one after the other, in either
 // order. If one of them has failed or was killed, nothing may be lost that all serial runs keep.
 //
-// "make test" runs a few pairs, "make test-full" all pairs at their most dangerous calls, and "make test-pairs" all pairs
+// CI runs a few pairs, "make test-full" all pairs at their most dangerous calls, and "make test-pairs" all pairs
 // at every call.
 package pairs

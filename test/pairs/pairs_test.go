@@ -21,14 +21,14 @@ type schedule struct {
 	kill          bool   // first is killed after that call
 }
 
-// shortPairs run in short mode too, because they lose or break backups unless the operations take turns.
+// shortPairs lose or break backups unless the operations take turns. Only the nightly tests try all other pairs.
 var shortPairs = []string{
 	"purge/prune now", "purge/another purge", "add history/purge", "undelete/prune now", "backup/move", "import/prune now",
 	"move/one target",
 }
 
 func TestPairs(t *testing.T) {
-	short := need.Short(t)
+	short := need.Short(t) || need.InCI()
 	for _, first := range operations {
 		var seconds []*operation
 		for _, second := range operations {

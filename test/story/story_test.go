@@ -31,7 +31,7 @@ import (
 var (
 	storyFlag    = flag.String("story", "", "TestStories replays only this story, and prints what coffer says")
 	seedFlag     = flag.Uint64("story.seed", 1, "the first seed of TestStories")
-	seedsFlag    = flag.Int("story.seeds", 0, "the number of seeds of TestStories (default 100, or 1 with -short)")
+	seedsFlag    = flag.Int("story.seeds", 0, "the number of seeds of TestStories (default 100, 6 in CI, and 1 with -short)")
 	vaultFlag    = flag.Bool("story.vault", false, "each story of TestStories uses the vault, and not one of ten")
 	sheetFlag    = flag.Bool("story.sheet", false, "each story of TestStories has an epilogue about the recovery sheet")
 	oftenFlag    = flag.String("story.often", "", "verbs, separated by spaces, that each story of TestStories may use")
@@ -181,7 +181,13 @@ func TestStories(t *testing.T) {
 		t.Errorf("seed %d: %s\n%s", seed, replayLine(s), found)
 	}
 
-	seeds := uint64(cmp.Or(*seedsFlag, need.Rounds(t, 1, 100)))
+	// The stored stories cover what has failed before, so a few seeds are enough for CI.
+	seeds := uint64(need.Rounds(t, 1, 100))
+	if need.InCI() {
+		seeds = min(seeds, 6)
+	}
+	seeds = cmp.Or(uint64(*seedsFlag), seeds)
+
 	began := time.Now()
 	for seed := *seedFlag; time.Since(began) < *durationFlag || *durationFlag == 0 && seed-*seedFlag < seeds; seed++ {
 		if !*adviceFlag {

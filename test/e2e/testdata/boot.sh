@@ -41,7 +41,9 @@ for i in 0:stdin 1:stdout 2:stderr; do ln -s "/proc/self/fd/${i%%:*}" "$r/dev/${
 mount -t tmpfs -o mode=1777,nosuid,nodev tmpfs "$r/dev/shm"
 mount -t tmpfs -o mode=755,nosuid,nodev tmpfs "$r/run"
 mount -t tmpfs -o mode=1777,nosuid,nodev tmpfs "$r/tmp"
-mkdir -p "$r/run/systemd/system"
+# The developer may have installed coffer there.
+mount -t tmpfs -o mode=755 tmpfs "$r/usr/local"
+mkdir -p "$r/run/systemd/system" "$r/usr/local/bin"
 # what makes no sense here, or touches what is shared with the machine
 for u in systemd-udevd.service systemd-sysctl.service systemd-modules-load.service systemd-timesyncd.service \
 	systemd-networkd.service systemd-resolved.service systemd-hwdb-update.service console-getty.service \
