@@ -54,6 +54,7 @@ func TestNeverSaved(t *testing.T) {
 			t.Errorf("%s prints\n%s", args, got)
 		}
 	}
+	p.WantOutput("Look for it in earlier backups: coffer find ~/dir/closed", cli.ExitIncomplete, "restore", "dir", "--to", "elsewhere")
 	p.Coffer(cli.ExitIncomplete, "restore", "dir/locked", "dir/older", "--to", "out")
 	testuser.Shell(t, p.Home, "grep saved out/older out/dir/open; chmod 700 dir/*")
 }

@@ -55,13 +55,13 @@ func damagedOnly(failed []report.FileError) []report.FileError {
 // failedGaps reports the files that the restore could not write, like [FailedGaps]. If another snapshot may have intact
 // copies of damaged files, it also suggests the command that restores them.
 func (cat *Catalog) failedGaps(ctx context.Context, entries []PlanEntry, o RestoreOptions, done RestoreResult) []report.Gap {
-	gaps := FailedGaps(done.Failed)
+	gaps := cat.gapsWithFindHints(o, done)
 	damaged := damagedOnly(done.Failed)
 
 	var paths []string
 	for _, f := range damaged[:min(len(damaged), maxDamagedListed)] {
-		if rel, err := filepath.Rel(done.Path, f.Path); err == nil && filepath.IsLocal(rel) {
-			paths = append(paths, filepath.Join(o.Path, rel))
+		if path, ok := originalPath(o, done, f); ok {
+			paths = append(paths, path)
 		}
 	}
 	other, ok := cat.findIntactCopy(ctx, entries, paths)
@@ -80,6 +80,30 @@ func (cat *Catalog) failedGaps(ctx context.Context, entries []PlanEntry, o Resto
 		cat.listingOf(other.Snapshot).Target.Name)
 	gaps[0].Hint = cat.addTargetFirst(other.Snapshot, advice.Do(text, command))
 	return gaps
+}
+
+// originalPath returns the path under which f was backed up, which differs from f.Path in a restore to another folder.
+func originalPath(o RestoreOptions, done RestoreResult, f report.FileError) (path string, ok bool) {
+	rel, err := filepath.Rel(done.Path, f.Path)
+	return filepath.Join(o.Path, rel), err == nil && filepath.IsLocal(rel)
+}
+
+// gapsWithFindHints is [FailedGaps] with a pointer to "coffer find" for each file that the chosen snapshot has never saved.
+// A new machine has no copy to carry forward, so only its predecessor's snapshots may have the file.
+func (cat *Catalog) gapsWithFindHints(o RestoreOptions, done RestoreResult) []report.Gap {
+	var others []report.FileError
+	var unsaved []report.Gap
+	for _, f := range done.Failed {
+		path, ok := originalPath(o, done, f)
+		if !ok || f.Cause != report.CauseNeverSaved {
+			others = append(others, f)
+			continue
+		}
+		gap := FailedGaps([]report.FileError{f})[0]
+		gap.Hint = advice.Do("Look for it in earlier backups", action.Find.For(config.FolderName(path)).With(cat.Options()...))
+		unsaved = append(unsaved, gap)
+	}
+	return append(FailedGaps(others), unsaved...)
 }
 
 // offlineHint suggests connecting an offline target and restoring from it, after a restore found damaged files in the

@@ -214,6 +214,25 @@ var restoreCommand = regexp.MustCompile(`coffer (restore(?: (?:--at [0-9a-f]+|--
 // addTargetHint matches the first step of a hint whose backup is on a disk that the settings lack.
 var addTargetHint = regexp.MustCompile(`First add "(\w+)" again`)
 
+// findHint matches the advice for a path that was never saved, and captures the path and the options.
+var findHint = regexp.MustCompile(`earlier backups: coffer find (~/\S+)(.*)`)
+
+// restoreFound returns the files that the user gets by restoring what "coffer find" lists first for path, if anything.
+func (w *world) restoreFound(path string, options, folders []string) fileSet {
+	var versions []struct{ Time time.Time }
+	if r := w.coffer(append([]string{"find", "--json", path}, options...)...); strings.HasPrefix(r.stdout, "[") {
+		w.decode(r, &versions)
+	}
+	if len(versions) == 0 {
+		return nil
+	}
+
+	to := w.newFolder("restored")
+	parent := filepath.Join(to, filepath.Dir(strings.TrimPrefix(path, "~/")))
+	w.coffer(append([]string{"restore", path, "--at", versions[0].Time.Format(time.RFC3339Nano), "--to", parent}, options...)...)
+	return w.readFiles(to, folders...)
+}
+
 // checkRestore checks a command that has restored folders into dir. It follows the advice of each gap.
 func (w *world) checkRestore(r commandResult, dir string, folders ...string) {
 	gaps, done := w.checkGaps(r)
@@ -230,6 +249,10 @@ func (w *world) checkRestore(r commandResult, dir string, folders ...string) {
 	final := first
 	followed := make(map[string]bool)
 	for i := 0; i < len(gaps); i++ {
+		if find := findHint.FindStringSubmatch(gaps[i].Hint.String()); find != nil {
+			results = append(results, w.restoreFound(find[1], splitCommand(find[2]), folders))
+		}
+
 		command := restoreCommand.FindStringSubmatch(gaps[i].Hint.String())
 		if command == nil || followed[command[1]] || strings.HasPrefix(gaps[i].Hint.String(), "Connect") {
 			continue
