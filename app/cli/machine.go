@@ -91,8 +91,7 @@ func addFromFlags(cmd *cobra.Command, q *catalog.Query) {
 var backupID = regexp.MustCompile(`^[0-9a-f]{8,32}$`)
 
 // until returns the time given with --at, or the zero time if there is none. The flag may hold a snapshot ID instead,
-// which this method copies to f.Until. The time is then zero too. Call it before [op.Session.OpenCatalog], which reads
-// that field.
+// and the time is then zero too. Call it before [op.Session.OpenCatalog], because it copies either one to f.Query.
 func (f *fromFlags) until() (time.Time, error) {
 	if backupID.MatchString(f.at) {
 		f.UntilID = f.at
@@ -104,9 +103,10 @@ func (f *fromFlags) until() (time.Time, error) {
 
 	at, err := human.ParseUntil(f.at, time.Now())
 	if err != nil {
-		err = op.UsageError{Err: err}
+		return at, op.UsageError{Err: err}
 	}
-	return at, err
+	f.At = at
+	return at, nil
 }
 
 // useHomeOfRoot sets $HOME to root's home directory when the system-wide configuration is used through sudo, so that

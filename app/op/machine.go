@@ -89,7 +89,13 @@ func (s *Session) OpenCatalog(ctx context.Context, m *machine.Machine, from cata
 	if errors.Is(err, disk.ErrNotMounted) {
 		err = explainUnplugged(m, from.Target, err)
 	}
-	return cat, err
+	if err != nil {
+		return nil, err
+	}
+	if err := cat.CheckTime(); err != nil {
+		return nil, UsageError{Err: err}
+	}
+	return cat, nil
 }
 
 // explainUnplugged tells the user which disks to plug in. If all targets are unplugged disks, it returns an error that names

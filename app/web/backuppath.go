@@ -50,13 +50,13 @@ func parseBackupPath(form url.Values) (p backupPath, err error) {
 	}
 
 	at := form.Get("at")
-	if _, err := time.Parse(time.DateOnly, at); err == nil {
+	if day, err := time.Parse(time.DateOnly, at); err == nil {
+		p.At = calendar.At(day, 24*time.Hour, calendar.Zone()).Add(-time.Second) // the end of that day
+
 		// A day has been typed, whereas the other forms come from links to existing backups.
-		end, err := human.ParseUntil(at, time.Now().In(calendar.Zone()))
-		if err != nil {
+		if err := human.CheckDayBegun(p.At, time.Now().In(calendar.Zone())); err != nil {
 			return p, &pageError{http.StatusBadRequest, human.Sentence(err.Error()), nil}
 		}
-		p.At = end.Truncate(time.Second)
 	} else if seconds, err := strconv.ParseInt(at, 10, 40); err == nil {
 		p.At = time.Unix(seconds, 0)
 	} else if p.At, err = time.Parse(time.RFC3339Nano, at); err != nil && at != "" {

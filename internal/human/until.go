@@ -11,38 +11,52 @@ import (
 	"coffer/internal/calendar"
 )
 
-// ParseUntil parses a time in the past, and returns the end of that period: for "yesterday", the last instant of the day.
+// ParseUntil parses a time, and returns the end of that period: for "yesterday", the last instant of the day.
 // It accepts the times that coffer prints, such as "18:40", "Thursday 18:40", "3 December 14:02", "5 minutes ago" and
 // "2026-12-03", and other forms that have only one meaning, such as "yesterday 3pm" and "2026-12-03T15:00". If s omits
 // the year or the day, the most recent match is used. An RFC 3339 time, as in JSON output, is exact.
 //
-// It refuses a day that has not begun, because a wrong year would otherwise select the latest backup.
+// The result may be in the future, where backups lie if the clock is behind. See [CheckDayBegun].
 func ParseUntil(s string, now time.Time) (time.Time, error) {
-	endOfToday := calendar.At(calendar.Day(now), OneDay, now.Location()).Add(-1)
-	return parseUntil(s, now, endOfToday)
-}
-
-// ParsePast is like [ParseUntil], but also refuses a later time of today, and never returns a time after now.
-func ParsePast(s string, now time.Time) (time.Time, error) {
-	at, err := parseUntil(s, now, now.Add(time.Minute)) // allow for the clock on the user's wall
-	if at.After(now) {
-		at = now
-	}
-	return at, err
-}
-
-// parseUntil returns the end of the period that s names, which must not start after latest.
-func parseUntil(s string, now, latest time.Time) (time.Time, error) {
-	first, last, ok := parsePeriod(strings.TrimSpace(s), now)
-	switch {
-	case !ok && yearLast.MatchString(s):
-		return time.Time{}, fmt.Errorf("%q could have the day or the month first: write it as in 2026-12-03 or \"3 December\"", s)
-	case !ok:
-		return time.Time{}, fmt.Errorf("%q is not a time such as yesterday, 18:40, \"2 days ago\" or 2026-12-03", s)
-	case first.After(latest):
-		return time.Time{}, fmt.Errorf("%q is in the future: this computer's clock says %s", s, now.Format("2 January 2006 15:04"))
+	_, last, ok := parsePeriod(strings.TrimSpace(s), now)
+	if !ok {
+		return time.Time{}, notATime(s)
 	}
 	return last, nil
+}
+
+// ParsePast is like [ParseUntil], but refuses a period that has not begun, and never returns a time after now.
+func ParsePast(s string, now time.Time) (time.Time, error) {
+	first, last, ok := parsePeriod(strings.TrimSpace(s), now)
+	switch {
+	case !ok:
+		return time.Time{}, notATime(s)
+	case first.After(now.Add(time.Minute)): // allow for the clock on the user's wall
+		return time.Time{}, inFuture(strconv.Quote(s), now)
+	case last.After(now):
+		return now, nil
+	}
+	return last, nil
+}
+
+// CheckDayBegun returns an error if t is on a later day than now. Taking such a day as "now" would turn a wrong year into
+// the latest backup, which may be the one that the user wants to avoid.
+func CheckDayBegun(t, now time.Time) error {
+	if t = t.In(now.Location()); calendar.Day(t).After(calendar.Day(now)) {
+		return inFuture(t.Format("2 January 2006"), now)
+	}
+	return nil
+}
+
+func inFuture(what string, now time.Time) error {
+	return fmt.Errorf("%s is in the future: this computer's clock says %s", what, now.Format("2 January 2006 15:04"))
+}
+
+func notATime(s string) error {
+	if yearLast.MatchString(s) {
+		return fmt.Errorf("%q could have the day or the month first: write it as in 2026-12-03 or \"3 December\"", s)
+	}
+	return fmt.Errorf("%q is not a time such as yesterday, 18:40, \"2 days ago\" or 2026-12-03", s)
 }
 
 var (

@@ -48,7 +48,11 @@ func TestParseUntilNamesCause(t *testing.T) {
 		"the day or the month first": {"01/02/2027", "1.2.27", "01-02-2026 15:00"},
 	} {
 		for _, s := range texts {
-			if got, err := ParseUntil(s, now); err == nil || !strings.Contains(err.Error(), want) {
+			got, err := ParseUntil(s, now)
+			if err == nil {
+				err = CheckDayBegun(got, now)
+			}
+			if err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("%q: got %v, %v, want %q", s, got, err, want)
 			}
 		}

@@ -29,6 +29,7 @@ import (
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/internal/config"
+	"coffer/internal/human"
 	"coffer/machine"
 	"coffer/upstream"
 )
@@ -71,6 +72,9 @@ type Query struct {
 	Target  string // its name or address
 	Host    string // the name of another machine, as in [Listing.Host] or [Listing.Name]
 	UntilID string // the ID of the last backup to use
+
+	// At is the time that the user has asked for, if any. It selects nothing; see [Catalog.CheckTime].
+	At time.Time
 
 	// Wait is how long to wait for a target before falling back to the local cache. If it is 0, Open waits until at
 	// least one target responds and does not fall back.
@@ -122,6 +126,22 @@ func Open(ctx context.Context, m *machine.Machine, q Query) (*Catalog, error) {
 		cat.loadOffline(ctx)
 	}
 	return cat, nil
+}
+
+// CheckTime refuses a [Query.At] on a day that has not begun. If a snapshot is dated that day or later, the clock is behind
+// instead, which must not prevent a restore.
+func (cat *Catalog) CheckTime() error {
+	at := cat.query.At
+	err := human.CheckDayBegun(at, time.Now())
+	if err == nil {
+		return nil
+	}
+	for _, b := range cat.candidates() {
+		if human.CheckDayBegun(at, b.Time.In(at.Location())) == nil {
+			return nil
+		}
+	}
+	return err
 }
 
 // add records the result of listing t: its snapshots, any damage, or that it is unreachable. A target that simply has
