@@ -17,7 +17,8 @@ func (c *cli) excludeCommand() *cobra.Command {
 		Short: "Exclude files, or show the excluded and the largest files",
 		Long: `Exclude files that match a PATTERN from future backups; existing backups keep them. Patterns
 work as in .gitignore: "*.iso" matches anywhere, "/scratch" only at the top of a folder, and
-"node_modules/" only folders. You can also give a full path.
+"node_modules/" only folders. You can also give a path, such as ~/Videos/raw or /s3/BUCKET/tmp.
+The name of a file that exists is taken literally, even if it contains brackets or wildcards.
 
 Without a PATTERN, show what is excluded. Snapper's .snapshots, read-only btrfs snapshots and
 .zfs folders are always excluded.`,

@@ -1,12 +1,14 @@
 package sources
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"coffer/app/op"
-	"coffer/internal/action"
+	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
@@ -41,7 +43,7 @@ func ChangeExclusions(
 	ctx context.Context, s *op.Session, m *machine.Machine, patterns []string, path string, undo bool,
 ) ([]config.Folder, error) {
 	folders, err := Select(m.Settings, nil)
-	folders = slices.DeleteFunc(slices.Clone(folders), func(f config.Folder) bool { return !f.OnDisk() })
+	folders = slices.DeleteFunc(slices.Clone(folders), func(f config.Folder) bool { return len(f.Command) > 0 })
 	if path != "" {
 		folders = make([]config.Folder, 1)
 		folders[0], err = Lookup(m.Settings, path)
@@ -50,31 +52,135 @@ func ChangeExclusions(
 		return folders, err
 	}
 
-	if err := editPatterns(s, folders, patterns, undo); err != nil {
+	reader := newPatternReader(folders, op.Absolute("."))
+	reader.withBuckets = path != ""
+	edit := addPatterns
+	if undo {
+		edit = removePatterns
+	}
+	edits, err := edit(ctx, s, reader, patterns)
+	if err != nil {
+		return nil, err
+	}
+
+	for i, f := range folders {
+		folders[i].Exclude = edits[f.Name].apply(f.Exclude)
+	}
+	err = config.Edit(s.ConfigFile, func(cfg *config.Settings) {
+		for i, f := range cfg.Folders {
+			cfg.Folders[i].Exclude = edits[f.Name].apply(f.Exclude)
+		}
+	})
+	if err != nil {
 		return nil, err
 	}
 	return folders, s.ReloadService(ctx, m.Settings)
 }
 
+// patternEdit is a change to the patterns of one folder.
+type patternEdit struct{ add, remove []string }
+
+// apply returns the changed patterns. One that is added again moves to the end, where it overrules the others.
+func (e patternEdit) apply(patterns []string) []string {
+	patterns = slices.Clone(patterns)
+	for _, p := range slices.Concat(e.remove, e.add) {
+		patterns = slices.DeleteFunc(patterns, func(old string) bool { return old == p })
+		if slices.Contains(e.add, p) {
+			patterns = append(patterns, p)
+		}
+	}
+	return patterns
+}
+
+// addPatterns returns the edits that add what the user has typed, by the folder's name.
+func addPatterns(ctx context.Context, s *op.Session, reader patternReader, typed []string) (map[string]patternEdit, error) {
+	edits := make(map[string]patternEdit)
+	var unmatched []string
+	for _, text := range typed {
+		patterns, err := reader.read(text)
+		if err != nil {
+			return nil, err
+		}
+
+		matches := false
+		for _, f := range reader.folders {
+			if pattern, applies := patterns[f.Name]; applies {
+				edits[f.Name] = patternEdit{add: append(edits[f.Name].add, pattern)}
+				matches = matches || slices.Contains(f.Exclude, pattern) || mayMatch(ctx, f, pattern)
+			}
+		}
+		if !matches {
+			unmatched = append(unmatched, text)
+		}
+	}
+
+	for _, text := range unmatched {
+		warnOfNoMatch(s, text)
+	}
+	return edits, nil
+}
+
+func warnOfNoMatch(s *op.Session, pattern string) {
+	s.Warn(`"%s" matches nothing that is backed up now. It will apply to new files.`, pattern)
+}
+
+// removePatterns is the counterpart of [addPatterns].
+func removePatterns(_ context.Context, s *op.Session, reader patternReader, typed []string) (map[string]patternEdit, error) {
+	edits := make(map[string]patternEdit)
+	for _, text := range typed {
+		found := false
+		for _, f := range reader.folders {
+			spellings := reader.spellings(f, text)
+			edits[f.Name] = patternEdit{remove: append(edits[f.Name].remove, spellings...)}
+			found = found || slices.ContainsFunc(spellings, func(p string) bool { return slices.Contains(f.Exclude, p) })
+		}
+		if !found {
+			s.Warn(`"%s" is not among the patterns, so it was not removed.`, text)
+		}
+	}
+	return edits, nil
+}
+
+// matchTimeout limits the search for the files of new patterns while a form is being saved.
+const matchTimeout = 2 * time.Second
+
 // ReplaceExclusions replaces all exclude patterns of the folder at path. It refuses a pattern that would have no effect.
-func ReplaceExclusions(ctx context.Context, s *op.Session, m *machine.Machine, patterns []string, path string) error {
+func ReplaceExclusions(ctx context.Context, s *op.Session, m *machine.Machine, lines []string, path string) error {
 	folder, err := Lookup(m.Settings, path)
 	if err != nil {
 		return err
 	}
-	if ineffective := ignore.Check(folder.Path, patterns); len(ineffective) > 0 {
+
+	before := folder.Exclude
+	folder.Exclude = slices.Clone(lines)
+	reader := newPatternReader([]config.Folder{folder}, "")
+	reader.withBuckets = true
+	for i, line := range lines {
+		if !slices.Contains(before, line) && !strings.HasPrefix(line, "#") {
+			folder.Exclude[i] = cmp.Or(reader.translate(line)[folder.Name], line)
+		}
+	}
+	if ineffective := ignore.Check(folder.Path, folder.Exclude); len(ineffective) > 0 {
 		return ineffectivePatternError(ineffective[0])
 	}
 
 	err = config.Edit(s.ConfigFile, func(cfg *config.Settings) {
 		for i, f := range cfg.Folders {
 			if f.Name == folder.Name {
-				cfg.Folders[i].Exclude = patterns
+				cfg.Folders[i].Exclude = folder.Exclude
 			}
 		}
 	})
 	if err != nil {
 		return err
+	}
+
+	searching, cancel := context.WithTimeout(ctx, matchTimeout)
+	defer cancel()
+	for i, pattern := range folder.Exclude {
+		if !slices.Contains(before, pattern) && !strings.HasPrefix(pattern, "#") && !mayMatch(searching, folder, pattern) {
+			warnOfNoMatch(s, lines[i])
+		}
 	}
 	return s.ReloadService(ctx, m.Settings)
 }
@@ -88,72 +194,20 @@ func ineffectivePatternError(p ignore.IneffectivePattern) error {
 	return err
 }
 
-// editPatterns adds exclude patterns to the given folders, or removes them if undo is set. It updates both the
-// configuration file and the elements of the folders slice.
-func editPatterns(s *op.Session, folders []config.Folder, patterns []string, undo bool) error {
-	given := func(p string) bool { return slices.Contains(patterns, p) }
-	added := make(map[string][]string) // by folder
-	for _, p := range patterns {
-		if err := addPattern(added, folders, p); err != nil && !undo {
-			return err
-		}
-	}
-	if undo {
-		clear(added)
-	}
-
-	// Remove the patterns first in both cases, so that no pattern appears twice.
-	return config.Edit(s.ConfigFile, func(cfg *config.Settings) {
-		for i, f := range cfg.Folders {
-			n := slices.IndexFunc(folders, func(chosen config.Folder) bool { return chosen.Name == f.Name })
-			if n >= 0 {
-				cfg.Folders[i].Exclude = append(slices.DeleteFunc(f.Exclude, given), added[f.Name]...)
-				folders[n].Exclude = cfg.Folders[i].Exclude
-			}
-		}
-	})
-}
-
-// addPattern adds an exclude pattern for each folder where it would have an effect. The additions go into the map,
-// keyed by folder name. It returns an error if the pattern affects no folder.
-func addPattern(added map[string][]string, folders []config.Folder, pattern string) error {
-	if strings.HasPrefix(pattern, "#") {
-		return errhint.Do(op.Usagef(`"%s" would have no effect: # starts a comment`, pattern),
-			"", action.Exclude.For(`\`+pattern))
-	}
-
-	// A full path must not match at the top of other folders, too.
-	isFullPathIn := func(f config.Folder) bool { return strings.HasPrefix(strings.TrimPrefix(pattern, "!"), f.Path+"/") }
-	isFullPath := slices.ContainsFunc(folders, isFullPathIn)
-
-	var ineffective error
-	used := false
-	for _, f := range folders {
-		if isFullPath && !isFullPathIn(f) && f.Path != "/" {
-			continue
-		}
-
-		all := ignore.Check(f.Path, append(slices.Clone(f.Exclude), pattern))
-		n := slices.IndexFunc(all, func(p ignore.IneffectivePattern) bool { return p.Pattern == pattern })
-		if n < 0 {
-			added[f.Name] = append(added[f.Name], pattern)
-			used = true
-			continue
-		}
-
-		ineffective = ineffectivePatternError(all[n])
-	}
-	if used {
-		return nil
-	}
-	return ineffective
-}
-
 // showExclusions reports the patterns of each folder, and how much they exclude. It also lists the largest entries, and
 // the btrfs snapshots.
 func showExclusions(ctx context.Context, s *op.Session, m *machine.Machine, folders []config.Folder) ([]ExcludeResult, error) {
 	all := []ExcludeResult{}
 	for _, f := range folders {
+		if !f.OnDisk() {
+			if len(f.Exclude) > 0 {
+				s.Say("%s: these patterns are excluded.", f.Name)
+				showPatterns(s, f)
+				all = append(all, ExcludeResult{Folder: f.Name, Patterns: f.Exclude})
+			}
+			continue
+		}
+
 		excluded, err := m.FindExcluded(ctx, f)
 		if err != nil {
 			return nil, err
@@ -166,9 +220,7 @@ func showExclusions(ctx context.Context, s *op.Session, m *machine.Machine, fold
 			Snapshots: excluded.Snapshots,
 		}
 		s.Say("%s: %s, %s are excluded.", f.Name, human.Count(excluded.Files, "file"), human.Size(excluded.Bytes))
-		for _, p := range f.Exclude {
-			s.Detail("%s", p)
-		}
+		showPatterns(s, f)
 		for i, p := range excluded.Largest {
 			result.Largest = append(result.Largest, p.Path)
 			if i == 0 {
@@ -182,4 +234,15 @@ func showExclusions(ctx context.Context, s *op.Session, m *machine.Machine, fold
 		all = append(all, result)
 	}
 	return all, nil
+}
+
+// showPatterns lists the patterns of f, and warns of those from the settings file that cannot have an effect.
+func showPatterns(s *op.Session, f config.Folder) {
+	for _, p := range f.Exclude {
+		s.Detail("%s", p)
+	}
+	for _, p := range ignore.Check(f.Path, f.Exclude) {
+		err := ineffectivePatternError(p)
+		s.Tell(ask.Warning, human.Sentence(err.Error()), errhint.Of(err))
+	}
 }

@@ -38,3 +38,20 @@ func TestExcludeListsSnapshots(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestExcludeSaysWhatHasNoEffect(t *testing.T) {
+	p := clitest.NewSetUpUser(t)
+	p.Write("Season [2019]/film", "")
+
+	if out := p.Coffer(cli.ExitOK, "exclude", p.Path("Season [2019]")); strings.Contains(out, "matches nothing") {
+		t.Errorf("an existing folder:\n%s", out)
+	}
+	p.WantOutput(`"*.ios" matches nothing`, cli.ExitOK, "exclude", "*.ios")
+	p.WantOutput(`"*.iso" is not among the patterns`, cli.ExitOK, "exclude", "--undo", "*.iso")
+	p.WantOutput("coffer remove", cli.ExitUsage, "exclude", p.Home)
+
+	p.Sh("rm -r Season*")
+	if out := p.Coffer(cli.ExitOK, "exclude", "--undo", p.Path("Season [2019]")); strings.Contains(out, "Season") {
+		t.Errorf("after the undo:\n%s", out)
+	}
+}

@@ -167,7 +167,7 @@ func TestForms(t *testing.T) {
 			t.Errorf("%s %s: %d, %s, want %q\n%s", f.path, f.form, resp.StatusCode, got, f.want, body)
 		}
 	}
-	for path, form := range map[string]string{"/pause": "for=soon", "/folders/add": "", "/files": "path=relative", "/flow/start": "flow=none", "/folders/exclude": "folder=~&patterns=~/Videos"} {
+	for path, form := range map[string]string{"/pause": "for=soon", "/folders/add": "", "/files": "path=relative", "/flow/start": "flow=none", "/folders/exclude": "folder=~&patterns=../Videos"} {
 		values, _ := url.ParseQuery(form)
 		resp, body := s.post(t, c, path, values)
 		if resp.StatusCode < 400 || !strings.Contains(body, "<h1>") {

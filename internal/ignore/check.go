@@ -1,7 +1,8 @@
 package ignore
 
 import (
-	"path"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 )
@@ -11,25 +12,39 @@ func Folder(folder string, lines []string) Rules { return New(relativePatterns(f
 
 var wildcards = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
 
-// Literal returns the pattern that excludes exactly one file or directory. path is relative to folder and uses slashes.
-func Literal(folder, path string) string {
-	pattern := strings.TrimSuffix(Subfolder(folder, path), "/")
+// Escape returns the pattern that matches name as it is, whatever special characters it has. Slashes keep their meaning.
+func Escape(name string) string {
+	pattern := escapeLastSpace(wildcards.Replace(name))
+	if strings.HasPrefix(pattern, "#") || strings.HasPrefix(pattern, "!") {
+		return `\` + pattern
+	}
+	return pattern
+}
+
+// escapeLastSpace keeps the spaces at the end of pattern from being trimmed.
+func escapeLastSpace(pattern string) string {
 	if rest, ok := strings.CutSuffix(pattern, " "); ok {
 		return rest + `\ `
 	}
 	return pattern
 }
 
-// Subfolder returns the pattern that excludes exactly the directory dir, a slash-separated path relative to folder.
-func Subfolder(folder, dir string) string {
-	pattern := wildcards.Replace(dir)
+// Literal returns the pattern that excludes exactly one file or directory. path is relative to folder and uses slashes.
+func Literal(folder, path string) string {
+	return escapeLastSpace(strings.TrimSuffix(Subfolder(folder, path), "/"))
+}
 
+// Subfolder returns the pattern that excludes exactly the directory dir, a slash-separated path relative to folder.
+func Subfolder(folder, dir string) string { return anchor(folder, wildcards.Replace(dir)) + "/" }
+
+// anchor makes a pattern match only at the top of folder.
+func anchor(folder, pattern string) string {
 	// In the folder /data, the pattern /data/old/ would be read as a full path, unless a character is escaped.
 	top, _, _ := strings.Cut(pattern, "/")
 	if strings.HasPrefix(folder+"/", "/"+top+"/") {
 		pattern = `\` + pattern
 	}
-	return "/" + pattern + "/"
+	return "/" + pattern
 }
 
 // relativePatterns rewrites the patterns that start with the folder's absolute path to be relative to the folder. In
@@ -78,10 +93,13 @@ func Check(folder string, lines []string) []IneffectivePattern {
 func (p *pattern) whyIneffective(folder, line string, rules Rules) (why, instead string) {
 	body := strings.TrimPrefix(line, "!")
 	if rest, ok := strings.CutPrefix(body, "~/"); ok {
-		return `"~" does not stand for the home folder in a pattern`, "/" + rest
+		if home, err := os.UserHomeDir(); err == nil {
+			instead = p.suggest(folder, filepath.Join(home, rest))
+		}
+		return `"~" does not stand for the home folder in a pattern`, instead
 	}
 	if slices.ContainsFunc(p.segments, func(s string) bool { return s == "" || s == "." || s == ".." }) {
-		return `no path in a folder has "//", "." or ".."`, strings.TrimPrefix(path.Clean("/"+body), "/..")
+		return `no path in a folder has "//", "." or ".."`, p.suggest(folder, filepath.Join(folder, body))
 	}
 
 	// The folder's own path was removed from the patterns. If a pattern still starts with the same top directory, such
@@ -105,8 +123,26 @@ func (p *pattern) whyIneffective(folder, line string, rules Rules) (why, instead
 		}
 		if rules.Match(above, true) {
 			why = "the folder " + above + " is excluded as a whole, so nothing in it can be included again"
-			return why, "/" + above + "/*, and then " + line
+			return why + " until that pattern is removed", "/" + above + "/*, and then " + line
 		}
 	}
 	return "", ""
+}
+
+// suggest returns a pattern of the same kind as p for the absolute path, which may contain wildcards. It returns "" if path is
+// not below folder.
+func (p *pattern) suggest(folder, path string) string {
+	rel, err := filepath.Rel(folder, path)
+	if err != nil || rel == "." || !filepath.IsLocal(rel) {
+		return ""
+	}
+
+	instead := anchor(folder, filepath.ToSlash(rel))
+	if p.dirOnly {
+		instead += "/"
+	}
+	if p.negate {
+		return "!" + instead
+	}
+	return instead
 }

@@ -96,6 +96,7 @@ func TestFolder(t *testing.T) {
 
 // Check finds patterns without any effect, and proposes one that works.
 func TestCheck(t *testing.T) {
+	t.Setenv("HOME", "/home")
 	for _, tt := range []struct {
 		patterns string // separated by "|"
 		bad      string // the pattern without effect
@@ -107,10 +108,13 @@ func TestCheck(t *testing.T) {
 		{"cache/|!cache/|!cache/keep", "", ""},
 		{"/home/anna/secret", "", ""},
 		{"/home/ben/secret", "/home/ben/secret", ""},
-		{"~/secret", "~/secret", "/secret"},
+		{"~/anna/secret", "~/anna/secret", "/secret"},
+		{"!~/anna/*.d/", "!~/anna/*.d/", "!/*.d/"},
+		{"~/anna/home/anna/x", "~/anna/home/anna/x", `/\home/anna/x`},
+		{"~/secret", "~/secret", ""},
 		{"./secret", "./secret", "/secret"},
 		{"a//b", "a//b", "/a/b"},
-		{"../secret", "../secret", "/secret"},
+		{"../secret", "../secret", ""},
 		{"*.tmp|/build/|**/x/y|# note|", "", ""},
 	} {
 		got := Check("/home/anna", strings.Split(tt.patterns, "|"))
