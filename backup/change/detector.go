@@ -25,6 +25,9 @@ import (
 type DetectorConfig struct {
 	Journal Journal
 	Others  func() []*snapshot.Manager // the machine's other repositories, of which mostly the caches are read
+
+	// FileSystemID identifies the file system that holds a directory, or returns "". If it is nil, a replaced disk goes unnoticed.
+	FileSystemID func(dir string) string
 }
 
 // Detector compares the snapshots of one backup run with the machine's previous backup at any target, so that plugging in
@@ -38,11 +41,16 @@ type Detector struct {
 	repo      *snapshot.Manager
 	publisher *snapshot.Publisher
 	others    func() []*snapshot.Manager
+
+	fileSystemID func(dir string) string
 }
 
 // NewDetector returns a Detector that looks for mass deletions and ransomware during one backup run of source to repo.
 func NewDetector(m DetectorConfig, source string, repo *snapshot.Manager, run *snapshot.Publisher, o Options) *Detector {
-	return &Detector{journal: m.Journal, source: source, options: o, repo: repo, publisher: run, others: sync.OnceValue(m.Others)}
+	return &Detector{
+		journal: m.Journal, source: source, options: o, repo: repo, publisher: run,
+		others: sync.OnceValue(m.Others), fileSystemID: m.FileSystemID,
+	}
 }
 
 // snapshotStub is the journal's record of a snapshot. It holds enough to compare against that snapshot without listing its
@@ -71,6 +79,7 @@ type Observation struct {
 	attack        Finding
 	lostAlert     *Alert // was open when the journal was lost
 	outages       []poolOutage
+	fileSystems   map[string]string // see [Record.FileSystems]
 }
 
 // Observe compares the new snapshot s with the previous backup to detect mass deletions, ransomware and the loss of a
@@ -105,6 +114,7 @@ func (d *Detector) observe(ctx context.Context, s *snapshot.Snapshot) (*Observat
 	o := &Observation{now: d.tree(d.repo, s), basedOn: r.Previous}
 	o.previous = d.previous(ctx, r.Previous, s)
 	o.Previous = o.previous.Snapshot
+	o.fileSystems = d.identifyFileSystems(r.FileSystems, o.now)
 
 	// The files of an earlier machine may never have been here, so their absence is not a deletion.
 	if o.Previous == nil || o.Previous.MachineID != s.MachineID {
@@ -115,7 +125,7 @@ func (d *Detector) observe(ctx context.Context, s *snapshot.Snapshot) (*Observat
 	if r.LatestOrder.IsZero() {
 		o.lostAlert = AlertOf(o.Previous)
 	}
-	o.outages = d.ongoingOutages(ctx, slices.Clone(r.PoolOutages), o.now)
+	o.outages = d.ongoingOutages(ctx, slices.Clone(r.PoolOutages), o)
 	o.superseded = o.previous.Order().After(s.Order())
 	if o.superseded {
 		return o, r
@@ -129,6 +139,7 @@ func (d *Detector) observe(ctx context.Context, s *snapshot.Snapshot) (*Observat
 	d.warn(err)
 	sameKey := o.previous.key == o.now.key
 	o.Differs = !o.previous.Same(o.now) && (sameKey || err != nil || o.summary.Differs())
+	d.addReplacedDisks(ctx, r, o)
 	d.addOutages(ctx, o)
 
 	// Any sign of encryption triggers a search of the history, to catch attacks spread over many backups.
@@ -220,9 +231,12 @@ func (d *Detector) sinceDismissal(ctx context.Context, r Record, o *Observation)
 
 // ongoingOutages takes the directories that lacked a disk of their pool in earlier backups, and returns those whose
 // files have not reappeared in the current snapshot.
-func (d *Detector) ongoingOutages(ctx context.Context, known []poolOutage, now Tree) []poolOutage {
+func (d *Detector) ongoingOutages(ctx context.Context, known []poolOutage, o *Observation) []poolOutage {
 	return slices.DeleteFunc(known, func(a poolOutage) bool {
-		dir, err := now.folder(ctx, a.Folder)
+		if a.FileSystem != "" {
+			return a.FileSystem == o.fileSystems[a.Folder]
+		}
+		dir, err := o.now.folder(ctx, a.Folder)
 		d.warn(err)
 		return dir != nil && dir.Count >= a.MinEntries
 	})
@@ -343,6 +357,7 @@ func (o *Observation) apply(r *Record, saved *snapshot.Snapshot) (notices []repo
 	if o.Previous == nil || r.Previous == nil || !o.previous.Order().After(saved.Order()) {
 		r.Previous = &snapshotStub{Ref: refOf(saved), MachineID: o.now.MachineID, Key: o.now.key, Root: tree.EncodeEntry(&saved.Root)}
 		r.PoolOutages = o.outages
+		r.FileSystems = o.fileSystems
 	}
 	return notices
 }

@@ -115,6 +115,7 @@ func (j Journal) GiveUpDisk(source, name string) error {
 	return j.update(source, func(r *Record) {
 		r.PoolOutages = slices.DeleteFunc(r.PoolOutages, func(a poolOutage) bool { return a.Folder == name })
 		r.removeDisks(time.Time{}, func(d disk) bool { return string(d.Path) == name })
+		delete(r.FileSystems, name)
 	})
 }
 

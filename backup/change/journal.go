@@ -149,6 +149,9 @@ type Record struct {
 
 	Disks        []disk    `json:"disks,omitempty"`        // see disks.go
 	DisksChanged time.Time `json:"disks_changed,omitzero"` // snapshots up to this order have an outdated list
+
+	// FileSystems has the ID of the file system that Previous found at the top of the source and at each mount point.
+	FileSystems map[string]string `json:"file_systems,omitempty"`
 }
 
 // Reminder is what remains of an alert after a rewind. It holds the snapshots from the last clean one to the rewind, until
@@ -194,6 +197,9 @@ type poolOutage struct {
 	Folder     string `json:"folder"`
 	Before     Ref    `json:"before"`
 	MinEntries uint64 `json:"enough"` // the disk is back when the directory has this many entries
+
+	// FileSystem is set instead of MinEntries if another disk has taken the place of this one; see replaced.go.
+	FileSystem string `json:"file_system,omitempty"`
 }
 
 func (o poolOutage) exception() snapshot.Unread {

@@ -2,7 +2,6 @@ package disk
 
 import (
 	"os"
-	"path"
 	"regexp"
 	"slices"
 	"strconv"
@@ -86,17 +85,10 @@ func MountsAround(dir string) map[string]string {
 // mounts from the given fstab file. It returns "" if nothing is missing, or if fstab or the mount table is unreadable.
 func MissingMount(dir, fstab string) string {
 	table, _ := mounts()
-	wanted, _ := os.ReadFile(fstab)
-	for line := range strings.Lines(string(wanted)) {
-		fields := strings.Fields(line)
-		if len(table) == 0 || len(fields) < 2 || strings.HasPrefix(fields[0], "#") {
-			continue
-		}
-
-		point := path.Clean(unescape(fields[1]))
-		mounted := slices.ContainsFunc(table, func(m mount) bool { return m.path == point })
-		if point != "/" && isWithin(dir, point) && !mounted {
-			return point
+	for _, e := range readFstab(fstab) {
+		mounted := slices.ContainsFunc(table, func(m mount) bool { return m.path == e.path })
+		if len(table) > 0 && e.path != "/" && isWithin(dir, e.path) && !mounted {
+			return e.path
 		}
 	}
 	return ""
