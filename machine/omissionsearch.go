@@ -87,14 +87,17 @@ func entersProgramDir(link, target string) bool {
 }
 
 // isSoftware reports whether path belongs to the system or is managed by a program.
-func (s *omissionSearch) isSoftware(path string) bool {
+func (s *omissionSearch) isSoftware(path string) bool { return isSoftwareIn(s.folder, path) }
+
+// isSoftwareIn is like [omissionSearch.isSoftware] for a path that the backup of folder has come across.
+func isSoftwareIn(folder config.Folder, path string) bool {
 	contains := func(dir string) bool { return strings.HasPrefix(path+"/", dir+"/") }
 	if slices.ContainsFunc(systemDirs, contains) && !slices.ContainsFunc(dataDirs, contains) {
 		return true
 	}
 
 	// The directories that path shares with the folder do not count, because the user has chosen those.
-	if rel, err := filepath.Rel(s.folder.Path, path); err == nil {
+	if rel, err := filepath.Rel(folder.Path, path); err == nil {
 		path = rel
 	}
 	names := strings.Split(filepath.ToSlash(path), "/")

@@ -10,13 +10,9 @@ import (
 	"runtime"
 	"slices"
 
-	"coffer/internal/action"
-	"coffer/internal/advice"
 	"coffer/internal/config"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
-	"coffer/internal/ignore"
-	"coffer/internal/problem"
 )
 
 // Online reports whether the target's folder can be accessed without hanging. It is false only for a mounted network
@@ -90,47 +86,4 @@ func syncedFolders() []string {
 			filepath.Join(home, "iCloudDrive")}
 	}
 	return nil
-}
-
-// OmittedShares returns a warning for each network share or cloud drive mounted inside the given folders, because
-// backups skip such mounts. There is no warning if the user has excluded the mount or backs up some of it separately.
-// The mounts themselves are not accessed.
-func OmittedShares(folders []config.Folder) (all problem.List) {
-	var named []string
-	for _, f := range folders {
-		if !f.OnDisk() || f.OneFileSystem {
-			continue
-		}
-
-		for _, share := range (config.Shares{}).Below(f.Path) {
-			rel, _ := config.Within(f.Path, share)
-			excluded := ignore.Folder(f.Path, f.Exclude).Excludes(rel, true)
-			mount, _ := config.ShareOf(share)
-			if excluded || mount.Encrypted() || hasFolderOn(folders, share) || slices.Contains(named, share) {
-				continue
-			}
-
-			named = append(named, share)
-			name := config.FolderName(share)
-			fix := advice.Do("Back it up", action.AddFolder.For(name)).
-				Do("Exclude it", action.ExcludeIn.For(config.FolderName(f.Path), config.ExactPattern(rel)))
-			all = append(all, problem.Problem{
-				ID:       "share:" + name,
-				Kind:     problem.Share,
-				Severity: problem.Warning,
-				Text:     name + " is a share or a cloud drive, so it is not backed up.",
-				Hint:     fix,
-			})
-		}
-	}
-	return all
-}
-
-// hasFolderOn reports whether one of the folders is on the share that is mounted at path.
-func hasFolderOn(folders []config.Folder, path string) bool {
-	share, _ := config.ShareOf(path)
-	return slices.ContainsFunc(folders, func(f config.Folder) bool {
-		other, _ := config.ShareOf(f.Path)
-		return f.OnDisk() && other == share
-	})
 }

@@ -19,8 +19,8 @@ are excluded unless you add them separately. Caches and trash are excluded from 
 home folder.
 
 Data that belongs to apps in the folder is included too: the volumes of Docker projects and a
-dump of each running PostgreSQL, MariaDB or MySQL server. Add the folder again to detect new
-ones.
+dump of each running PostgreSQL, MariaDB or MySQL server. The status asks about those that
+appear later. Adding "/" also adds the fixed disks in /mnt and /media.
 
 Use --as PATH to back up the output of a command, such as a database dump, as a file at that
 path. The command can run for up to an hour. If it fails, prints nothing or produces a truncated

@@ -37,6 +37,8 @@ func (c *cli) containerCommand() *cobra.Command {
 
   COFFER_TARGETS      space-separated folders and buckets; the first one stores the objects
   COFFER_FOLDERS      space-separated folders to watch and back up
+  COFFER_EXCLUDE      space-separated paths and patterns to exclude from them
+  COFFER_LIVE_DBS     space-separated directories of databases whose files are copied while they run
   COFFER_BUCKET       the name of the bucket and of its access key
   COFFER_NO_BACKUP    "true" leaves out the bucket's backup, which takes its size on each target
   COFFER_SECRET_KEY   the secret for that access key

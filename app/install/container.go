@@ -310,6 +310,9 @@ func ApplyContainerSettings(ctx context.Context, s *op.Session, c *ContainerSett
 			return nil, fmt.Errorf("%s: %w", noBackupVariable, err)
 		}
 	}
+	if m, err = applyFolderChoices(ctx, s, m); err != nil {
+		return nil, err
+	}
 	if c.metrics != "" && c.metrics != m.Settings.Metrics.Listen {
 		if err := config.Edit(s.ConfigFile, func(cfg *config.Settings) { cfg.Metrics.Listen = c.metrics }); err != nil {
 			return nil, fmt.Errorf("%s: %w", metricsVariable, err)

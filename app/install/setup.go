@@ -28,6 +28,7 @@ import (
 	"coffer/machine"
 	"coffer/machine/apps"
 	"coffer/machine/checkup"
+	"coffer/machine/coverage"
 	"coffer/machine/setup"
 	"coffer/seal"
 )
@@ -84,6 +85,7 @@ type Installation struct {
 // setupPlan contains the results of the steps of a setup. Each step replaces its part when it runs again.
 type setupPlan struct {
 	settings config.Settings
+	extras   []extraFolder
 	size     int64 // the size of the folders
 	key      seal.Key
 	methods  []keyring.Method
@@ -162,7 +164,7 @@ func (r *setupRun) warnInSetup(s *op.Session, found problem.List) {
 // does not work. If the target already has backups, the user may recover them or back up alongside them.
 func (r *setupRun) chooseFirstTarget(ctx context.Context, s *op.Session, plan *setupPlan) error {
 	// The question about NTFS comes last, because a recovery needs none.
-	connector := targets.Connector{Login: r.Login, Settings: &config.Settings{Folders: plan.settings.Folders}, AllowNTFS: true}
+	connector := targets.Connector{Login: r.Login, Settings: &config.Settings{Folders: plan.chosenFolders()}, AllowNTFS: true}
 	location := r.Target
 	mayPrompt := !r.Yes && s.Interactive
 	for {
@@ -214,7 +216,9 @@ func (r *setupRun) confirmTarget(ctx context.Context, s *op.Session, plan *setup
 // planTarget stores the backup key and the target t in plan. If t already holds someone else's backups, it uses a
 // separate folder on the same storage instead and returns true.
 func planTarget(ctx context.Context, s *op.Session, plan *setupPlan, t config.Target) (shared bool, err error) {
-	plan.settings.Targets = []config.Target{t}
+	if err := plan.useTarget(t, s.ConfigFile); err != nil {
+		return false, err
+	}
 	whole, err := plan.settings.Completed(filepath.Dir(s.ConfigFile))
 	if err != nil {
 		return false, err
@@ -272,7 +276,7 @@ func (r *setupRun) offerSharing(ctx context.Context, s *op.Session, t config.Tar
 	return false, cmp.Or(err, errRecovered)
 }
 
-// protectKey warns about network shares that will not be backed up, then sets up the key's unlock methods and stores
+// protectKey says which other disks and shares will be backed up, then sets up the key's unlock methods and stores
 // them in plan.methods.
 func (r *setupRun) protectKey(ctx context.Context, s *op.Session, plan *setupPlan) error {
 	whole, err := plan.settings.Completed(filepath.Dir(s.ConfigFile))
@@ -280,14 +284,7 @@ func (r *setupRun) protectKey(ctx context.Context, s *op.Session, plan *setupPla
 		return err
 	}
 
-	shares := machine.OmittedShares(whole.Folders)
-	if r.guided(s) {
-		for i := range shares {
-			shares[i].Hint = advice.Say("You can add it as a folder later.")
-		}
-	}
-	s.TellProblems(shares)
-
+	r.tellExtraFolders(s, plan, whole)
 	plan.methods, err = keys.ProtectFirstKey(ctx, s, whole, plan.key, r.PaperKey, &r.password)
 	return err
 }
@@ -373,12 +370,15 @@ func (r *setupRun) chooseFolders(ctx context.Context, s *op.Session, plan *setup
 		shown := human.Size(bytes)
 		switch {
 		case folder.Path == "/":
-			s.Say("The whole computer will be backed up: %s, without /proc, /tmp, caches and swap.", shown)
+			s.Say("The whole computer will be backed up: %s, without /proc, /tmp, caches, trash and swap.", shown)
 		case folder.Path == "~":
 			s.Say("Your home folder will be backed up: %s, without caches and trash.", shown)
 		default:
 			s.Say("%s will be backed up: %s.", folder.Path, shown)
 		}
+	}
+	if err := plan.addExtraFolders(ctx); err != nil {
+		return err
 	}
 	return r.offerDumps(ctx, s, &plan.settings)
 }
@@ -476,16 +476,12 @@ func noteFullDiskAccess(s *op.Session) {
 }
 
 // offerDumps offers, during setup, to add a nightly dump for each database server in the chosen folders. If the user
-// declines or a test dump fails, no dump is added and the status keeps warning about the server.
+// declines, the settings record that. If a test dump fails, none is added and the status keeps asking about the server.
 //
 // A system-wide setup also offers dumps for servers outside those folders. If it cannot prompt, it only warns about
 // these servers.
 func (r *setupRun) offerDumps(ctx context.Context, s *op.Session, settings *config.Settings) error {
-	chosen := config.Settings{Folders: slices.Clone(settings.Folders)}
-	for i, folder := range chosen.Folders {
-		chosen.Folders[i].Path = op.Absolute(folder.Path)
-	}
-
+	chosen := *withAbsolutePaths(settings.Folders)
 	searched := chosen
 	if s.ConfigFile == config.SystemFile {
 		searched.Folders = []config.Folder{{Path: "/"}}
@@ -499,6 +495,10 @@ func (r *setupRun) offerDumps(ctx context.Context, s *op.Session, settings *conf
 				return err
 			}
 			if !wanted {
+				for i, f := range chosen.Folders {
+					f.AllowLiveDatabases = settings.Folders[i].AllowLiveDatabases
+					settings.Folders[i].AllowLiveDatabases, _ = coverage.LiveDatabaseEntries(f, server.Dir)
+				}
 				continue
 			}
 		} else if !server.InFolders(&chosen) {

@@ -19,9 +19,11 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
+	"coffer/internal/ignore"
 	"coffer/internal/problem"
 	"coffer/machine"
 	"coffer/machine/apps"
+	"coffer/machine/coverage"
 	"coffer/machine/setup"
 )
 
@@ -83,6 +85,15 @@ func (o AddOptions) applyTo(folder *config.Folder, settings *config.Settings) (e
 	return err
 }
 
+// readPatterns replaces the exclusions that the user has typed with the patterns for folder; see [patternReader].
+func (o *AddOptions) readPatterns(ctx context.Context, s *op.Session, folder config.Folder) error {
+	reader := newPatternReader([]config.Folder{folder}, op.Absolute("."))
+	reader.withBuckets = true
+	edits, err := addPatterns(ctx, s, reader, o.Folder.Exclude)
+	o.Folder.Exclude = edits[folder.Name].add
+	return err
+}
+
 // isZero reports whether no option is given.
 func (o AddOptions) isZero() bool { return reflect.ValueOf(o).IsZero() }
 
@@ -98,11 +109,17 @@ func Add(ctx context.Context, s *op.Session, m *machine.Machine, args []string, 
 		return err
 	}
 	if known, err := Lookup(m.Settings, path); err == nil && !o.isZero() {
+		if err := o.readPatterns(ctx, s, known); err != nil {
+			return err
+		}
 		return changeFolder(ctx, s, m, known, command, o)
 	}
 
 	folder, err := New(m.Settings, path, command)
 	if err != nil {
+		return err
+	}
+	if err := o.readPatterns(ctx, s, config.Folder{Name: folder.Path, Path: path, Command: command, Exclude: folder.Exclude}); err != nil {
 		return err
 	}
 	if err := o.applyTo(&folder, m.Settings); err != nil {
@@ -152,7 +169,9 @@ func Add(ctx context.Context, s *op.Session, m *machine.Machine, args []string, 
 	// The folder itself may not be among the new entries: it was there already, or a dump has replaced it.
 	if missing[0].Path == folder.Path {
 		warnOfOverlap(s, m.Settings, withDefaults)
-		s.TellProblems(machine.OmittedShares(append(slices.Clone(m.Settings.Folders), withDefaults)))
+		withFolder := *m.Settings
+		withFolder.Folders = append(slices.Clone(m.Settings.Folders), withDefaults)
+		s.TellProblems(coverage.Problems(coverage.Shares(&withFolder)))
 		added := withDefaults.Name + " will be backed up from now on."
 		var tryIt advice.Hint
 		if next := setup.NextRun(withDefaults, time.Now()); !next.IsZero() {
@@ -305,17 +324,17 @@ func New(settings *config.Settings, path string, command []string) (config.Folde
 }
 
 // warnOfOverlap warns if a new folder overlaps a configured one, so that files would be backed up twice. Overlap is
-// allowed because the two may exclude different files. A network share mounted inside a folder does not count, since
-// that folder's backup does not enter it.
+// allowed because the two may exclude different files. A network share or an excluded directory inside a folder does
+// not count, since that folder's backup does not enter it.
 func warnOfOverlap(s *op.Session, cfg *config.Settings, folder config.Folder) {
 	// warn reports whether inner is in outer, even if it prints nothing.
 	warn := func(inner, outer config.Folder) bool {
-		_, in := config.Within(outer.Path, inner.Path)
+		rel, in := config.Within(outer.Path, inner.Path)
 		onShare := slices.ContainsFunc(config.Shares{}.Below(outer.Path), func(share string) bool {
 			_, on := config.Within(share, inner.Path)
 			return on
 		})
-		if in && !onShare {
+		if in && !onShare && !ignore.Folder(outer.Path, outer.Exclude).Excludes(rel, true) {
 			s.Tell(ask.Warning, fmt.Sprintf("%s is in %s, which is also backed up.", inner.Name, outer.Name),
 				advice.Do("If one backup is enough", action.RemoveFolder.For(config.FolderName(inner.Path))))
 		}

@@ -101,6 +101,8 @@ func postButton(a action.Action) button {
 		return button{Text: "Dismiss the reminder", Post: "/dismiss/rewind", Path: path}
 	case a.Is(action.DismissOmission):
 		return button{Text: "Do not back it up", Post: "/dismiss/folder", Path: path}
+	case a.Is(action.DismissLiveDatabase):
+		return button{Text: "Copy the files anyway", Post: "/dismiss/db", Path: path}
 	case a.Is(action.DismissCloudOnly):
 		return button{Text: "Do not back them up", Post: "/dismiss/cloud", Path: path}
 	case a.Is(action.BackUpBucket) && path != "":

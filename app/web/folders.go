@@ -120,6 +120,13 @@ func (w *Web) addFolders(r *http.Request, s *op.Session, _ *machine.Machine) err
 // acceptOmission returns the operation that accepts that the path in the "path" form field is not backed up. See
 // [dismiss.Omission].
 func acceptOmission(cloudOnly bool) operation {
+	return dismissAtPath(func(ctx context.Context, s *op.Session, m *machine.Machine, path string) (*dismiss.DismissResult, error) {
+		return dismiss.Omission(ctx, s, m, path, cloudOnly)
+	})
+}
+
+// dismissAtPath returns the operation that calls accept with the path in the "path" form field.
+func dismissAtPath(accept func(context.Context, *op.Session, *machine.Machine, string) (*dismiss.DismissResult, error)) operation {
 	return func(r *http.Request, s *op.Session, m *machine.Machine) error {
 		if r.FormValue("path") == "" {
 			return &pageError{http.StatusBadRequest, "No folder is selected.", nil}
@@ -129,7 +136,7 @@ func acceptOmission(cloudOnly bool) operation {
 			return err
 		}
 
-		_, err = dismiss.Omission(r.Context(), s, m, path, cloudOnly)
+		_, err = accept(r.Context(), s, m, path)
 		return err
 	}
 }

@@ -36,6 +36,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"coffer/app/dismiss"
 	"coffer/backup/snapshot"
 	"coffer/daemon/service"
 	"coffer/internal/ask"
@@ -136,6 +137,7 @@ func (w *Web) routes() http.Handler {
 		"POST /dismiss":         w.do(w.dismiss, "/?done=dismissed"),
 		"POST /dismiss/rewind":  w.do(w.dismissReminder, "/?done=released"),
 		"POST /dismiss/folder":  w.operate(acceptOmission(false), "Saved", "/?done=saved"),
+		"POST /dismiss/db":      w.operate(dismissAtPath(dismiss.LiveDatabase), "Saved", "/?done=saved"),
 		"POST /dismiss/cloud":   w.operate(acceptOmission(true), "Saved", "/?done=saved"),
 		"GET /buckets":          w.show(w.buckets),
 		"GET /buckets/bucket":   w.show(w.bucket),

@@ -38,6 +38,8 @@ var (
 	DismissBothInUse   = Action{usage: "coffer dismiss --both-in-use"}
 	DismissOmission    = Action{usage: "coffer dismiss --not-backed-up PATH"}
 	DismissCloudOnly   = Action{usage: "coffer dismiss --cloud-only PATH"}
+
+	DismissLiveDatabase = Action{usage: "coffer dismiss --live-database PATH"}
 )
 
 // Finding and restoring files.

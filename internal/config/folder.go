@@ -35,8 +35,11 @@ type Folder struct {
 	Scan           Duration `toml:"scan,omitempty"`                // interval of full scans; default 1h, at least 1m
 	PingFile       string   `toml:"ping_file,omitempty"`           // file (0600) with the address of a dead man's switch, such as healthchecks.io
 	AllowUnmounted bool     `toml:"allow_unmounted,omitempty"`     // also back up if the folder is suddenly empty or not a mount point any more
-	AllowOmitted   []string `toml:"allow_not_backed_up,omitempty"` // do not ask about symlinks and encrypted folders at or below these paths, which are relative to Path
+	AllowOmitted   []string `toml:"allow_not_backed_up,omitempty"` // do not ask about missing data at or below these paths, which are absolute or relative to Path
 	AllowCloudOnly bool     `toml:"allow_cloud_only,omitempty"`    // do not ask about files that exist only in the cloud
+
+	// AllowLiveDatabases lists paths, relative to Path, at or below which running database servers need no dump.
+	AllowLiveDatabases []string `toml:"allow_live_databases,omitempty"`
 }
 
 // OnDisk reports whether f.Path is a real file or directory. For a backup of a bucket or of a command's output, the

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"os"
 	"path"
 	"path/filepath"
@@ -19,6 +20,7 @@ import (
 	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/internal/disk"
+	"coffer/internal/env"
 	"coffer/internal/ignore"
 )
 
@@ -63,13 +65,40 @@ func Discover(ctx context.Context, cfg *config.Settings, dir string) (volumes []
 			continue
 		}
 		for _, p := range c.Folders() {
-			if !inPlaces(p) && folderContaining(cfg, p) == nil {
+			if !inPlaces(p) && folderContaining(cfg, p) == nil && !HasDump(cfg, p) {
 				volumes = append(volumes, Volume{project, p})
 			}
 			places = append(places, p)
 		}
 	}
-	return volumes, FindServers(ctx, func(p string) bool { return inPlaces(p) && !hasDump(cfg, p) }), err
+	return volumes, FindServers(ctx, func(p string) bool { return inPlaces(p) && !HasDump(cfg, p) }), err
+}
+
+// ProjectVolumes yields the volumes of each Compose project whose directory is backed up, together with the folder that contains
+// the project. It omits volumes that a dump replaces, and folders with a pre-backup command, whose user takes care of
+// applications. Without a Docker that answers, it yields nothing.
+func ProjectVolumes(ctx context.Context, cfg *config.Settings) iter.Seq2[config.Folder, Volume] {
+	return func(yield func(config.Folder, Volume) bool) {
+		if _, simulated := env.As[disk.Env](); simulated || !slices.ContainsFunc(cfg.Folders, func(f config.Folder) bool { return f.OnDisk() }) {
+			return
+		}
+		ctx, cancel := context.WithTimeout(ctx, discoveryTimeout)
+		defer cancel()
+
+		containers, _ := Containers(ctx) // most machines have no Docker
+		for _, c := range containers {
+			project, dir := c.Project()
+			f := folderContaining(cfg, dir)
+			if dir == "" || f == nil || f.Before != "" {
+				continue
+			}
+			for _, p := range c.Folders() {
+				if !HasDump(cfg, p) && !yield(*f, Volume{project, p}) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // folderContaining returns a configured folder whose backups include dir, or nil.
@@ -90,8 +119,8 @@ func folderContaining(cfg *config.Settings, dir string) *config.Folder {
 // InFolders reports whether the server's files are inside a configured folder.
 func (s Server) InFolders(cfg *config.Settings) bool { return folderContaining(cfg, s.Dir) != nil }
 
-// hasDump reports whether the settings include a dump of the database server whose data is in dir. See [Server.Dump].
-func hasDump(cfg *config.Settings, dir string) bool {
+// HasDump reports whether the settings include a dump of the database server whose data is in dir. See [Server.Dump].
+func HasDump(cfg *config.Settings, dir string) bool {
 	return slices.ContainsFunc(cfg.Folders, func(f config.Folder) bool { return f.Path == dir+".sql" })
 }
 
@@ -104,13 +133,16 @@ func hasDump(cfg *config.Settings, dir string) bool {
 func Undumped(ctx context.Context, cfg *config.Settings) []Server {
 	ctx, cancel := context.WithTimeout(ctx, discoveryTimeout)
 	defer cancel()
-	all := FindServers(ctx, func(p string) bool {
-		f := folderContaining(cfg, p)
-		return f != nil && f.Before == "" && !hasDump(cfg, p)
-	})
+	all := FindServers(ctx, func(p string) bool { return needsDump(cfg, p) })
 	return slices.DeleteFunc(all, func(s Server) bool {
 		return s.Err != nil && isHidden(folderContaining(cfg, s.Dir), s.Dir)
 	})
+}
+
+// needsDump reports whether a server in dir would have its files copied while it runs, and has no dump.
+func needsDump(cfg *config.Settings, dir string) bool {
+	f := folderContaining(cfg, dir)
+	return f != nil && f.Before == "" && !HasDump(cfg, dir)
 }
 
 // isHidden reports whether any component of dir's path below the folder f starts with a dot. It returns false if f is

@@ -154,7 +154,7 @@ func TestLoadMatchesDump(t *testing.T) {
 	for _, server := range []Server{{Kind: kinds[0], runAs: "anna"}, {Kind: kinds[1], Container: "shop"}} {
 		server.Dir = "/srv/db"
 		settings := &config.Settings{Folders: []config.Folder{server.Dump()}}
-		if !hasDump(settings, "/srv/db") || hasDump(settings, "/srv") {
+		if !HasDump(settings, "/srv/db") || HasDump(settings, "/srv") {
 			t.Errorf("%+v is not the dump of exactly this server", settings.Folders)
 		}
 		found, ok := ServerOf(server.Dump())

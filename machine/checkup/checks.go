@@ -16,7 +16,7 @@ import (
 	"coffer/internal/human"
 	"coffer/internal/problem"
 	"coffer/machine"
-	"coffer/machine/apps"
+	"coffer/machine/coverage"
 	"coffer/machine/sheet"
 	"coffer/vault/client"
 )
@@ -59,8 +59,7 @@ var checks = []check{
 	{anonymized: "someone has used up the ten tries for your password", run: nonBlocking(lockout),
 		timing: problem.Timing{Urgent: true}},
 	{anonymized: "you need a new recovery sheet", run: nonBlocking(sheet.Problems)},
-	{anonymized: "a share is not backed up", run: nonBlocking(shares),
-		timing: problem.Timing{Once: true}},
+	{anonymized: "a share is not backed up", run: nonBlocking(coverage.CheckShares)},
 	{anonymized: "some files are not backed up", run: nonBlocking(omissions)},
 	{anonymized: "commands need your approval", run: nonBlocking(Unapproved)},
 	{anonymized: "a setting is ignored", run: nonBlocking(ignoredSettings),
@@ -76,8 +75,8 @@ var checks = []check{
 
 	{anonymized: "a target's disk is a poor place for backups", run: eachTarget(DiskRisk), scope: Local, every: day,
 		timing: problem.Timing{After: day, Once: true}},
-	{anonymized: "a database is not backed up as a dump", run: undumped, scope: Local, every: day,
-		timing: problem.Timing{MinReminderInterval: 30 * day}},
+	{anonymized: "some files are not backed up", run: coverage.CheckExclusions, scope: Local, every: time.Hour},
+	{anonymized: "a database or a Docker volume has no usable backup", run: coverage.CheckApps, scope: Local, every: day},
 	{anonymized: "the vault needs attention", run: nonBlocking(VaultVote), scope: Local, every: day, input: vaultModTime},
 
 	{anonymized: "a bucket's settings need attention", run: buckets, scope: Remote, every: day,
@@ -217,8 +216,6 @@ func maintenanceHolder(m *machine.Machine) (found problem.List) {
 	return found
 }
 
-func shares(m *machine.Machine) problem.List { return machine.OmittedShares(m.Settings.Folders) }
-
 func omissions(m *machine.Machine) problem.List { return Omissions(m, m.Settings.Folders) }
 
 // Omissions reports each piece of data that appears to be in one of the folders but is not backed up, such as the
@@ -245,16 +242,6 @@ func Unapproved(m *machine.Machine) (found problem.List) {
 			found.Fail(problem.Unapproved, err, errhint.Of(err))
 			found[len(found)-1].Folder = f.Name
 		}
-	}
-	return found
-}
-
-// undumped warns of each running database server whose files are backed up without a dump. See [apps.Undumped].
-func undumped(ctx context.Context, m *machine.Machine) (found problem.List) {
-	for _, s := range apps.Undumped(ctx, m.Settings) {
-		found.Warn(problem.Database, advice.Do("Save a dump", action.AddFolder.For(s.Dir).KeepSudo()),
-			"%s is a %s server. Copies of its files may not work", config.FolderName(s.Dir), s.Name)
-		found.SetSubject(s.Dir)
 	}
 	return found
 }

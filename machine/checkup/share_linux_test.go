@@ -48,32 +48,6 @@ func TestBackupAndRestoreNextToDeadShare(t *testing.T) {
 	}
 }
 
-// A share is reported until the user adds or excludes it.
-func TestSharesAreReported(t *testing.T) {
-	if !testuser.Isolate(t) {
-		return
-	}
-
-	home := t.TempDir()
-	nas, safe := filepath.Join(home, "nas"), filepath.Join(home, "safe")
-	testfiles.Must(t, errors.Join(os.Mkdir(nas, 0o700), os.Mkdir(safe, 0o700)))
-	testuser.HungShare(t, nas)
-	testuser.HungMount(t, safe, "fuse.gocryptfs", "/encrypted")
-
-	found := machine.OmittedShares([]config.Folder{{Path: home}})
-	if len(found) != 1 || !strings.Contains(found[0].Hint.String(), "coffer add "+nas) {
-		t.Errorf("got %+v", found)
-	}
-	for name, folders := range map[string][]config.Folder{
-		"added":    {{Path: home}, {Path: filepath.Join(nas, "photos")}},
-		"excluded": {{Path: home, Exclude: []string{"/nas"}}},
-	} {
-		if found := machine.OmittedShares(folders); len(found) > 0 {
-			t.Errorf("%s: got %+v", name, found)
-		}
-	}
-}
-
 func TestCloudFolderIsRefusedAsTarget(t *testing.T) {
 	if !testuser.Isolate(t) {
 		return

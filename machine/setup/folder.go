@@ -20,6 +20,7 @@ import (
 	"coffer/internal/problem"
 	"coffer/internal/safepath"
 	"coffer/machine/apps"
+	"coffer/machine/coverage"
 )
 
 // NewFolder returns the source configuration for backing up path. For home directories and the whole machine, it
@@ -82,14 +83,14 @@ func isHome(path string) bool {
 	return homeErr == nil && err == nil && os.SameFile(home, info)
 }
 
-// systemExcludes is excluded from the backup of a whole machine: virtual file systems, temporary files,
-// caches, swap and other disks.
-var systemExcludes = []string{
+// systemExcludes is excluded from the backup of a whole machine: virtual file systems, temporary files, caches, swap, the trash
+// and the directories for mount points. Package coverage finds the data in the latter.
+var systemExcludes = append([]string{
 	"/dev/", "/proc/", "/sys/", "/run/", "/tmp/", "/var/tmp/", "/var/cache/", "/var/lib/docker/overlay2/",
 	"/var/lib/containers/storage/overlay*/", "**/.local/share/containers/storage/overlay*/",
 	"/media/", "/mnt/",
-	"/swapfile", "/swap.img", "/lost+found/", ".cache/", "Trash/", "**/.var/app/*/cache/",
-}
+	"/swapfile", "/swap.img", "/lost+found/", ".cache/", "**/.var/app/*/cache/",
+}, coverage.DesktopTrash...)
 
 // NextRun returns when a folder with a schedule is backed up next. Without a schedule, it returns the zero time.
 func NextRun(f config.Folder, now time.Time) time.Time {
@@ -123,6 +124,10 @@ func WithApps(ctx context.Context, cfg *config.Settings, folder config.Folder) (
 	}
 
 	all = []config.Folder{folder}
+	for _, path := range fixedDisksOf(cfg, folder) {
+		notes.OK(problem.Omission, "%s is backed up, too", path)
+		all = append(all, config.Folder{Path: path, Schedule: folder.Schedule})
+	}
 	volumes, servers, err := apps.Discover(ctx, cfg, absPath(folder))
 
 	// An unreachable Docker is worth a warning only if the folder has a Compose file.
@@ -151,6 +156,10 @@ func WithApps(ctx context.Context, cfg *config.Settings, folder config.Folder) (
 			continue
 		}
 
+		if slices.ContainsFunc(all, func(added config.Folder) bool { return added.Path == f.Path }) {
+			continue
+		}
+
 		size, _ := EstimateSize(ctx, f) // the backup reports errors
 		notes.OK(problem.Database, "The Docker project %s also stores files in %s (%s). They are backed up, too", v.Project,
 			f.Path, human.Size(size))
@@ -160,6 +169,26 @@ func WithApps(ctx context.Context, cfg *config.Settings, folder config.Folder) (
 	return slices.DeleteFunc(all, func(f config.Folder) bool {
 		return slices.ContainsFunc(cfg.Folders, func(known config.Folder) bool { return known.Path == absPath(f) })
 	}), notes
+}
+
+// fixedDisksOf returns the disks that come with folder if it adds the whole machine to cfg. Those with a target stay out.
+func fixedDisksOf(cfg *config.Settings, folder config.Folder) (paths []string) {
+	if slices.ContainsFunc(cfg.Folders, func(f config.Folder) bool { return f.Path == "/" }) {
+		return nil
+	}
+
+	withFolder := *cfg
+	withFolder.Folders = append(slices.Clone(cfg.Folders), folder)
+	for _, d := range coverage.FixedDisks(&withFolder) {
+		isOnDisk := func(dir string) bool {
+			_, inside := config.Within(d.Path, dir)
+			return inside
+		}
+		if !slices.ContainsFunc(cfg.OwnDirs(), isOnDisk) {
+			paths = append(paths, d.Path)
+		}
+	}
+	return paths
 }
 
 // TryDump tests whether the database server s can be dumped, and adds the outcome to notes. It returns the settings for

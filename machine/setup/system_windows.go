@@ -3,9 +3,9 @@ package setup
 import "os"
 
 // homeExcludes is excluded from the backup of a home folder: caches, the copy of coffer.exe, and files that Windows keeps
-// locked.
-var homeExcludes = []string{"/AppData/Local/Temp/", "/AppData/Local/coffer/", "/AppData/Local/Microsoft/Windows/",
-	"/NTUSER.DAT*", "/ntuser.dat*"}
+// locked. The fonts that the user has installed are among the caches.
+var homeExcludes = []string{"/AppData/Local/Temp/", "/AppData/Local/coffer/", "/AppData/Local/Microsoft/Windows/*",
+	"!/AppData/Local/Microsoft/Windows/Fonts/", "/NTUSER.DAT*", "/ntuser.dat*"}
 
 // checkReadable returns an error if this user cannot read path.
 func checkReadable(path string) error {

@@ -120,6 +120,25 @@ func TestNewMachineKeepsItsSystem(t *testing.T) {
 	}
 }
 
+// The whole machine includes the data in /media at the setup, and asks about what appears there later.
+func TestWholeMachineHidesNoData(t *testing.T) {
+	t.Parallel()
+	m := newServer(t, t.TempDir(), "1600")
+	m.Write("media/films/one", "film")
+	m.Write("srv/film/Trash/script", "scene")
+	m.Must("coffer", append([]string{"setup", "--folder", "/"}, serverFlags...)...)
+	m.Must("coffer", "backup")
+	m.WaitForOutput(0, "film", "coffer", "restore", "/media/films/one", "--to", "-")
+	m.WaitForOutput(0, "scene", "coffer", "restore", "/srv/film/Trash/script", "--to", "-")
+
+	m.Write("media/music/one", "song")
+	m.WaitForOutput(1, "/media/music is not backed up", "coffer", "status")
+	m.Must("coffer", "dismiss", "--not-backed-up", "/media/music")
+	if out, said, _ := m.Run("coffer", "status"); strings.Contains(out+said, "/media") {
+		t.Errorf("after the answer, the status is:\n%s%s", out, said)
+	}
+}
+
 // Services must reach an added folder in /var, and some systems keep the home folders there.
 func TestOwnFoldersInOldSystem(t *testing.T) {
 	t.Parallel()

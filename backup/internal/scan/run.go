@@ -51,7 +51,8 @@ type Options struct {
 
 	Shares Shares // finds the shares below Path, which the scan excludes; nil: none
 
-	OnSymlink func(path, target string) // called for each symlink that the scan visits; may be nil
+	OnSymlink   func(path, target string)         // called for each symlink that the scan visits; may be nil
+	OnDirectory func(path string, names []string) // likewise for each directory, with its sorted names
 
 	// Touched limits the scan to these absolute paths and everything below them. The rest is as in Parent. A path that
 	// ends in "/." stands for a directory without its entries. Nil: scan everything.

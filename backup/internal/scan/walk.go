@@ -258,6 +258,9 @@ func (s *scanner) list(n *dirNode, prev *tree.Entry) (exists bool, err error) {
 	if n.onDisk() {
 		s.findDatabases(n, names)
 	}
+	if s.options.OnDirectory != nil && !n.unreadable {
+		s.options.OnDirectory(n.path, names)
+	}
 
 	n.names = names
 	n.entries = make([]tree.Entry, len(names))
