@@ -35,7 +35,7 @@ func output(ctx context.Context, username string, in io.Reader, args ...string) 
 	return strings.TrimSpace(string(out.data)), err
 }
 
-// Volume is a folder in which a Docker project stores files.
+// Volume is a folder or file in which a Docker project stores data.
 type Volume struct{ Project, Path string }
 
 // Discover finds the Docker volumes and databases that a backup of dir also needs. It omits those that cfg

@@ -120,22 +120,24 @@ func TestFolderContaining(t *testing.T) {
 	}
 }
 
-// Only writable folders outside the system contain the data of a container.
+// Only writable folders and files outside the system contain the data of a container.
 func TestMountsOfContainer(t *testing.T) {
 	dir, err := filepath.EvalSymlinks(t.TempDir())
 	testfiles.Must(t, err)
-	testuser.Shell(t, dir, "mkdir -p data/db themes; touch file; ln -s /etc link")
+	testuser.Shell(t, dir, "mkdir -p data/db themes; touch file; mkfifo fifo; ln -s /etc link")
 	inspected := strings.ReplaceAll(`{"Name": "shop", "Mounts": [
 		{"Source": "DIR/data", "Destination": "/data", "RW": true},
 		{"Source": "DIR/themes", "Destination": "/themes"},
 		{"Source": "DIR/file", "Destination": "/file", "RW": true},
 		{"Source": "DIR/link", "Destination": "/link", "RW": true},
+		{"Source": "DIR/fifo", "Destination": "/fifo", "RW": true},
+		{"Source": "/etc/localtime", "Destination": "/etc/localtime", "RW": true},
 		{"Source": "DIR/gone", "Destination": "/gone", "RW": true},
 		{"Source": "/", "Destination": "/host", "RW": true}]}`, "DIR", dir)
 	var shop Container
 	testfiles.Must(t, json.Unmarshal([]byte(inspected), &shop))
 
-	if got := shop.Folders(); !slices.Equal(got, []string{dir + "/data"}) {
+	if got := shop.Folders(); !slices.Equal(got, []string{dir + "/data", dir + "/file"}) {
 		t.Errorf("the container stores files in %q", got)
 	}
 	for inside, want := range map[string][]Server{

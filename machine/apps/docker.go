@@ -3,6 +3,8 @@ package apps
 import (
 	"context"
 	"encoding/json"
+	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -46,16 +48,28 @@ func (c *Container) Project() (name, dir string) {
 // systemFolder matches host directories that containers mount but that hold no application data.
 var systemFolder = regexp.MustCompile(`^/((dev|etc|proc|run|sys)(/|$)|$)`)
 
-// Folders returns the folders of this machine that the container mounts for writing, except system folders such as
-// /etc.
+// Folders returns the folders and regular files of this machine that the container mounts for writing, except those of the
+// system, such as /etc. It includes mounts that this user may not examine, as Docker's named volumes are for all but root.
 func (c *Container) Folders() (all []string) {
 	for _, m := range c.Mounts {
-		dir, _ := filepath.EvalSymlinks(m.Source)
-		info, err := os.Stat(dir)
-		isFolder := err == nil && info.IsDir()
-		if m.RW && filepath.IsAbs(dir) && isFolder && !systemFolder.MatchString(dir) {
+		if m.RW && filepath.IsAbs(m.Source) && mayHoldData(m.Source) {
 			all = append(all, m.Source)
 		}
 	}
 	return all
+}
+
+// mayHoldData reports whether the source of a mount may hold an application's data.
+func mayHoldData(source string) bool {
+	real, err := filepath.EvalSymlinks(source)
+	if err != nil {
+		return errors.Is(err, fs.ErrPermission) && !systemFolder.MatchString(source)
+	}
+	info, err := os.Stat(real)
+	if err != nil || systemFolder.MatchString(real) {
+		return false
+	}
+
+	// Many projects mount /etc/localtime, which is a link to a file in /usr.
+	return info.IsDir() || (info.Mode().IsRegular() && !systemFolder.MatchString(source))
 }

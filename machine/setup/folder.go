@@ -160,6 +160,13 @@ func WithApps(ctx context.Context, cfg *config.Settings, folder config.Folder) (
 			continue
 		}
 
+		// Its backups could only fail. The status asks about it instead.
+		if err := checkReadable(v.Path); errors.Is(err, os.ErrPermission) {
+			notes.Warn(problem.Database, advice.Say("Set coffer up as root to include it."),
+				"The Docker project %s also stores files in %s, which you may not read, so they are not backed up", v.Project, f.Path)
+			continue
+		}
+
 		size, _ := EstimateSize(ctx, f) // the backup reports errors
 		notes.OK(problem.Database, "The Docker project %s also stores files in %s (%s). They are backed up, too", v.Project,
 			f.Path, human.Size(size))
