@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+
+	"coffer/internal/textfile"
 )
 
 // Credentials is the path prefix of secrets that systemd passes to the service with LoadCredential=.
@@ -69,7 +71,7 @@ func RootCAs(file string) (*x509.CertPool, error) {
 		return nil, nil
 	}
 
-	pem, err := os.ReadFile(file)
+	pem, err := textfile.Read(file)
 	if err != nil {
 		return nil, err
 	}

@@ -23,6 +23,7 @@ import (
 	"coffer/internal/errhint"
 	"coffer/internal/secret"
 	"coffer/internal/serve"
+	"coffer/internal/textfile"
 )
 
 // client is an S3 client for one bucket of this machine's gateway.
@@ -142,7 +143,7 @@ func dialSameUser(ctx context.Context, network, address string) (net.Conn, error
 // because the certificate is issued for the machine's external name.
 func pinnedTLSConfig(file string) *tls.Config {
 	verify := func(state tls.ConnectionState) error {
-		text, err := os.ReadFile(file)
+		text, err := textfile.Read(file)
 		for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 			if bytes.Equal(block.Bytes, state.PeerCertificates[0].Raw) {
 				return nil
