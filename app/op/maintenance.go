@@ -86,3 +86,8 @@ func (s *Session) awaitBackup(ctx context.Context, t *machine.Target) error {
 func (s *Session) ShowWaitForSave(t *machine.Target) (done func()) {
 	return s.showWait(fmt.Sprintf("Waiting for a running backup to save its progress at %q.", t.Name), nil)
 }
+
+// ShowWaitForShare tells the user that a prune waits for the cached listings of t to expire, until done is called.
+func (s *Session) ShowWaitForShare(t *machine.Target) (done func()) {
+	return s.showWait(fmt.Sprintf("Waiting a few minutes, because the share %q may not show another computer's backup yet.", t.Name), nil)
+}

@@ -239,6 +239,7 @@ func pruneNow(
 ) (freed pruneTotals, err error) {
 	o.Immediate = true
 	o.Waiting = func() (done func()) { return s.ShowWaitForSave(t) }
+	o.WaitingForShare = func() (done func()) { return s.ShowWaitForShare(t) }
 	for _, repo := range repos {
 		meter := s.Meter(repo.Name)
 		o.Progress = meter.Update

@@ -43,6 +43,9 @@ type PruneOptions struct {
 	// Waiting matters if an immediate prune has to wait unusually long for a backup on this machine to save its snapshot. The
 	// prune then calls Waiting, keeps waiting, and finally calls done. If Waiting is nil, it stops with [ErrSaving] instead.
 	Waiting func() (done func())
+
+	// WaitingForShare, unless it is nil, is called when an immediate prune starts to wait for [ShareDelay], and done afterwards.
+	WaitingForShare func() (done func())
 }
 
 // NoCompaction is a [PruneOptions.MaxCompaction] that no pack fits into.
@@ -176,6 +179,7 @@ func (m *Maintainer) runPasses(ctx context.Context, o PruneOptions, result *Prun
 		p.erasure = erasure
 		if o.Immediate {
 			p.awaitSaves = func(ctx context.Context) error { return m.awaitSaves(ctx, n, o.Waiting) }
+			p.awaitShare = func(ctx context.Context) error { return p.ruleOutOtherMachines(ctx, o.WaitingForShare) }
 		}
 		if err := p.run(upstream.LongTask(ctx)); err != nil {
 			return err
@@ -242,7 +246,9 @@ type pruner struct {
 	maxCompaction  int64    // see PruneOptions
 	erasure        *erasure // nil without [PruneOptions.Erase]
 
-	awaitSaves func(context.Context) error // does nothing unless the prune is immediate
+	// These steps do nothing unless the prune is immediate.
+	awaitSaves func(context.Context) error
+	awaitShare func(context.Context) error
 
 	tombstones map[pack.Name]*snapshot.Tombstone // tombstones that this pass read first
 	due        []pack.Name                       // packs and snapshots that this pass may delete, sorted
@@ -281,6 +287,7 @@ func (m *Maintainer) newPass(gracePeriod time.Duration, result *PruneReport) *pr
 		minToMerge:  defaultMinToMerge,
 		result:      result,
 		awaitSaves:  func(context.Context) error { return nil },
+		awaitShare:  func(context.Context) error { return nil },
 		held:        make(map[pack.Name]bool),
 	}
 }
@@ -309,6 +316,7 @@ func (p *pruner) run(ctx context.Context) error {
 		p.trimCache,
 		p.rescue,
 		p.holdNeeded,
+		p.awaitShare,
 		p.delete,
 	}
 	for _, step := range steps {

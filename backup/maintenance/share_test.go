@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"coffer/backup/backuptest"
@@ -17,12 +18,14 @@ import (
 // staleListing omits the objects whose names end with hidden, like a share that has cached a listing.
 type staleListing struct {
 	upstream.Backend
-	hidden string
+	hidden  string
+	expires time.Time // zero: never
 }
 
 func (b staleListing) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
 	return b.Backend.List(ctx, prefix, after, func(info upstream.Info) error {
-		if strings.HasSuffix(info.Name, b.hidden) {
+		isCached := b.expires.IsZero() || time.Now().Before(b.expires)
+		if isCached && strings.HasSuffix(info.Name, b.hidden) {
 			return nil
 		}
 		return fn(info)
@@ -87,10 +90,43 @@ func TestShareWaitsByOwnClock(t *testing.T) {
 	}
 }
 
-func TestShareOfOneMachineFreesSpaceAtOnce(t *testing.T) {
-	f := onShare(t)
-	forgetNewBackup(t, f)
-	if pruned := f.Prune(backuptest.PruneNow); pruned.Removed == 0 {
-		t.Errorf("got %+v", pruned)
-	}
+func TestShareKeepsUnlistedFirstBackupOfOtherMachine(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := onShare(t)
+		other := otherMachineOn(f)
+		other.Write("photo", backuptest.Random(2, 20<<10))
+		first, _ := other.Backup()
+
+		f.Config.Backend = staleListing{Backend: f.Backend, hidden: first.ID, expires: time.Now().Add(time.Minute)}
+		if _, err := f.Reopen().Prune(t.Context(), maintenance.PruneOptions{Immediate: true}); !errors.Is(err, maintenance.ErrListsLate) {
+			t.Errorf("the immediate prune gives %v", err)
+		}
+
+		// The packs are still marked, and the service's prunes must rescue their data.
+		for range 4 {
+			time.Sleep(snapshot.GracePeriod)
+			f.Prune()
+		}
+		checked, err := other.Reopen().Check(t.Context(), maintenance.CheckOptions{ReadData: true})
+		if err != nil || len(checked.Problems) > 0 {
+			t.Errorf("the other machine's backup has %v: %v", checked.Problems, err)
+		}
+	})
+}
+
+func TestShareOfOneMachineFreesSpaceAfterShortDelay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := onShare(t)
+		forgetNewBackup(t, f)
+		started := time.Now()
+		if pruned := f.Prune(backuptest.PruneNow); pruned.Removed == 0 || time.Since(started) != maintenance.ShareDelay {
+			t.Errorf("got %+v after %v", pruned, time.Since(started))
+		}
+
+		started = time.Now()
+		f.Prune(backuptest.PruneNow)
+		if waited := time.Since(started); waited > 0 {
+			t.Errorf("a prune that has nothing to delete waits for %v", waited)
+		}
+	})
 }

@@ -11,18 +11,19 @@ func (m *Manager) ListsLate() bool {
 
 // DetectLateListings brings [Manager.ListsLate] up to date. It makes requests only on a share.
 func (m *Manager) DetectLateListings(ctx context.Context) error {
-	if m.ListsLate() || !m.isOnShare() {
+	if m.ListsLate() || !m.IsOnShare() {
 		return nil
 	}
 	_, _, err := m.listAll(ctx)
 	return err
 }
 
-func (m *Manager) isOnShare() bool { return m.OnShare != nil && m.OnShare() }
+// IsOnShare reports whether the repository is on a mount that may cache listings.
+func (m *Manager) IsOnShare() bool { return m.OnShare != nil && m.OnShare() }
 
 // noteOtherMachines records whether the given snapshots show that several machines use a share.
 func (m *Manager) noteOtherMachines(all []*Snapshot) {
-	if !m.ListsLate() && m.isOnShare() && len(m.Own(all)) < len(all) {
+	if !m.ListsLate() && m.IsOnShare() && len(m.Own(all)) < len(all) {
 		m.sharedShare.Store(true)
 	}
 }
