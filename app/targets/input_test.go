@@ -78,6 +78,14 @@ func TestStrayTextInAddress(t *testing.T) {
 	_, err = install.ApplyContainerSettings(t.Context(), m.Unattended(), &c)
 	wantError(t, err, "similar address: "+bucket+"/app%20")
 	testfiles.Must(t, install.ConfirmEmpty(t.Context(), m.Unattended(), c, []string{bucket + "/app"}))
+
+	// The suggested address leads to the target that the settings spell differently.
+	testfiles.Must(t, m.Open().AddTarget(t.Context(), existing))
+	t.Setenv(install.TargetsVariable, bucket+"/app "+bucket+"/app%20")
+	c, err = install.ReadContainerSettings(m.Unattended(), targets.Login{})
+	testfiles.Must(t, err)
+	_, err = install.ApplyContainerSettings(t.Context(), m.Unattended(), &c)
+	testfiles.Must(t, err)
 }
 
 func TestFolderIsNotItsOwnTarget(t *testing.T) {

@@ -25,9 +25,12 @@ func At(m *machine.Machine, location string) *machine.Target {
 }
 
 func exactlyAt(m *machine.Machine, location string) *machine.Target {
+	// The same address may be spelled with escapes or a final slash.
+	wanted, err := config.ParseURL(nativeAddress(location))
 	for _, t := range m.Targets() {
+		at, _ := t.Location() // the settings are valid
 		_, inside := config.Within(location, t.Dir())
-		if t.URL == nativeAddress(location) || (t.URL == "" && inside) {
+		if (err == nil && at == wanted) || (t.URL == "" && inside) {
 			return t
 		}
 	}
