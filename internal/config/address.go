@@ -21,15 +21,27 @@ func IsStray(r rune) bool {
 // TrimStray removes the characters for which [IsStray] is true from both ends of location.
 func TrimStray(location string) string { return strings.TrimFunc(location, IsStray) }
 
-// nextInList matches a separator and the start of another path or address.
+// nextInList matches a separator, and captures the start of another path or address.
 var nextInList = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`[,;\s]+["']?(?:[.~]?/|\w+://|(?:rclone|s3|sftp):|[A-Za-z]:\\)`)
+	return regexp.MustCompile(`[,;\s]+["']?([.~]?/|\w+://|(?:rclone|s3|sftp):|[A-Za-z]:\\)`)
 })
 
 // BareAddress returns the first address in text, without stray characters or a final slash.
 func BareAddress(text string) string {
 	first := nextInList().Split(text, 2)[0]
 	return strings.TrimRightFunc(first, func(r rune) bool { return r == '/' || IsStray(r) })
+}
+
+// SwallowedPlaces returns the paths and addresses that follow the first one in address, if that is a list with commas or
+// semicolons. They are only a part of its prefix, and so get no backups.
+func SwallowedPlaces(address string) (places []string) {
+	if at, err := ParseURL(address); err != nil || at.HasOptions() || !strings.ContainsAny(address, ",;") {
+		return nil
+	}
+	for _, match := range nextInList().FindAllStringSubmatchIndex(address, -1) {
+		places = append(places, BareAddress(address[match[2]:]))
+	}
+	return places
 }
 
 var errAddressList = errhint.With(errors.New("the address seems to be a list of places"),

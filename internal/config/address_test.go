@@ -32,3 +32,19 @@ func TestCheckNewAddress(t *testing.T) {
 		}
 	}
 }
+
+func TestSwallowedPlaces(t *testing.T) {
+	for address, want := range map[string]string{
+		"https://s3.example.org/pail/app,":                  "",
+		"https://s3.example.org/pail/app /coffer-2":         "",
+		"https://s3.example.org/pail/app%2C/backup":         "",
+		"rclone:drive:Smith, John":                          "",
+		`rclone::union,upstreams="/a /b":backups`:           "",
+		`https://s3.example.org/pail/app,/backup/"`:         "/backup",
+		"https://s3.example.org/pail/app;/a,https://host/b": "/a https://host/b",
+	} {
+		if got := strings.Join(SwallowedPlaces(address), " "); got != want {
+			t.Errorf("%q: got %q, want %q", address, got, want)
+		}
+	}
+}

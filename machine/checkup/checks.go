@@ -62,6 +62,7 @@ var checks = []check{
 	{anonymized: "a share is not backed up", run: nonBlocking(coverage.CheckShares)},
 	{anonymized: "some files are not backed up", run: nonBlocking(omissions)},
 	{anonymized: "commands need your approval", run: nonBlocking(Unapproved)},
+	{anonymized: "a place that you have named gets no backups", run: eachTarget(swallowedPlaces)},
 	{anonymized: "a setting is ignored", run: nonBlocking(ignoredSettings),
 		timing: problem.Timing{MinReminderInterval: 30 * day}},
 	{anonymized: "a shorter retention policy needs your confirmation", run: nonBlocking(UnconfirmedKeep),

@@ -205,6 +205,16 @@ func TestProblemsComeAndGo(t *testing.T) {
 			},
 			func(h *fixture) { h.change(func(s *config.Settings) { s.Notify.Remind = config.Interval(day) }) },
 		},
+		"an address has swallowed another place": {problem.Settings, problem.Error,
+			func(h *fixture) {
+				listed := config.Target{Name: "listed", URL: "sftp://nas.invalid/app," + h.path("third")}
+				h.change(func(s *config.Settings) { s.Targets = append(s.Targets, listed) })
+			},
+			func(h *fixture) {
+				third := config.Target{Name: "third", Path: h.path("third")}
+				h.change(func(s *config.Settings) { s.Targets = append(s.Targets, third) })
+			},
+		},
 		"a command holds the maintenance lock": {KindMaintenance, problem.Info,
 			(*fixture).lockMaintenance,
 			func(h *fixture) { h.lock.Release() },
