@@ -154,9 +154,12 @@ func (f *File) Inode() uint64 {
 	return uint64(st.Ino)
 }
 
-// Details adds the extended attributes.
+// Details adds the extended attributes, and the mark of [IsInert] if it applies. e must have its type and mode.
 func (f *File) Details(e *tree.Entry) (err error) {
 	e.Xattrs, err = xattrs(f.fd)
+	if ignoresPrivileges(f.fd, e) {
+		MarkInert(e)
+	}
 	return err
 }
 

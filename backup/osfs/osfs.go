@@ -69,11 +69,11 @@ const Nobody = 65534
 // AccessACL is the extended attribute that holds a file's ACL on Linux.
 const AccessACL = aclPrefix + "access"
 
+const setuidOrSetgid = 0o6000
+
 // Privileged reports whether e is a program that runs with more rights than its caller: it has a setuid or setgid bit,
 // or Linux capabilities.
 func Privileged(e *tree.Entry) bool {
-	const setuidOrSetgid = 0o6000
-	isCapability := func(x tree.Xattr) bool { return x.Name == "security.capability" }
 	return e.Type == tree.File && (e.Mode&setuidOrSetgid != 0 || slices.ContainsFunc(e.Xattrs, isCapability))
 }
 

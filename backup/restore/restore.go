@@ -458,6 +458,7 @@ func (r *restorer) childWithLogs(ctx context.Context, dir *tree.Entry, name stri
 // differs from savedName, its name in the snapshot.
 func (r *restorer) mapToLocal(d *outDir, e *tree.Entry, savedName string) {
 	path := tree.Join(d.path, savedName)
+	r.keepInert(d, e)
 	r.owners.apply(e, &r.log, path)
 	if e.Name != savedName {
 		r.log.Renamed(path, e.Name)
@@ -538,6 +539,7 @@ func (r *restorer) planChildren(ctx context.Context, d *outDir, e *tree.Entry, r
 			r.log.Renamed(tree.Join(d.path, child.Name), names[i])
 			child.Name = names[i]
 		}
+		r.keepInert(d, child)
 		r.owners.apply(child, &r.log, tree.Join(d.path, child.Name))
 		if err := r.planEntry(ctx, d, child, childRel, logs); err != nil {
 			return err

@@ -150,6 +150,7 @@ func (r *restorer) planDatabase(d *outDir, e *tree.Entry, name string, l logs) e
 	for _, suffix := range osfs.Logs {
 		if log, ok := l[name+suffix]; ok {
 			log.Name = e.Name + suffix
+			r.keepInert(d, &log)
 			r.owners.apply(&log, &r.log, tree.Join(d.path, log.Name))
 			db.files = append(db.files, &outFile{restorer: r, dir: d, entry: &log, inDatabase: true})
 		} else if suffix != osfs.Shm && d.statRegular(e.Name+suffix).Size > 0 {

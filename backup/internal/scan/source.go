@@ -38,6 +38,25 @@ func (d osDir) File(name string) (tree.SourceFile, error) {
 	return f, nil
 }
 
+// markIfInert marks the entry e of n if its mount ignores its privileges; see [osfs.IsInert]. Opening a file does that
+// too, so this is for devices, and for files whose attributes come from the previous snapshot.
+func (n *dirNode) markIfInert(e *tree.Entry) {
+	if !osfs.MayBeInert(e) {
+		return
+	}
+	watched, _ := n.dir.(watchedDir)
+	dir, onDisk := watched.source.(interface{ IgnoresPrivileges(*tree.Entry) bool })
+	if !onDisk {
+		return
+	}
+
+	var ignored bool
+	watched.watchCall(e.Name, func() { ignored = dir.IgnoresPrivileges(e) })
+	if ignored {
+		osfs.MarkInert(e)
+	}
+}
+
 // fileDir presents a single-file source as a directory with one entry. If the source is a symlink, real is the name
 // of the file it points to.
 type fileDir struct {

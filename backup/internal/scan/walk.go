@@ -534,6 +534,7 @@ func (s *scanner) include(n *dirNode, slot int, old *tree.Entry) error {
 	default:
 		s.others.Add(1)
 		s.scanSpecial(n, e, old)
+		n.markIfInert(e)
 		s.reportSymlink(n, e)
 		return nil
 	}
@@ -657,6 +658,7 @@ func (s *scanner) scanFile(n *dirNode, slot int, e *tree.Entry, old *tree.Entry)
 	if same && !n.dueForReread(e) {
 		s.unchangedFiles.Add(1)
 		reuse(e, old)
+		n.markIfInert(e)
 		s.doneFiles.Add(1)
 		s.doneBytes.Add(e.Size)
 		return nil

@@ -1,0 +1,54 @@
+package osfs
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// isNosuid reports whether the system mounts the file system of fd with nosuid.
+func isNosuid(fd handle) bool {
+	var st unix.Statfs_t
+	if unix.Fstatfs(fd, &st) != nil || st.Flags&unix.ST_NOSUID == 0 {
+		return false
+	}
+
+	// Some releases of systemd add nosuid to all mounts of a service with NoNewPrivileges, such as ours. That says
+	// nothing about the files, so the same mount in the namespace of init decides. An unreadable file is empty.
+	info, _ := os.ReadFile(fmt.Sprint("/proc/self/fdinfo/", fd))
+	own, _ := os.ReadFile("/proc/self/mountinfo")
+	ofInit, _ := os.ReadFile("/proc/1/mountinfo")
+	_, rest, _ := strings.Cut(string(info), "mnt_id:\t")
+	id, _, _ := strings.Cut(rest, "\n")
+	return !initAllowsSetuid(id, string(own), string(ofInit))
+}
+
+// initAllowsSetuid reports whether the mount with the given ID in the table own also appears in the table ofInit, and
+// lacks nosuid there. Both tables have the format of proc_pid_mountinfo(5).
+func initAllowsSetuid(id, own, ofInit string) (allows bool) {
+	// The fields from the device to the mount point are the same in both namespaces, whereas the IDs differ.
+	const device, options = 2, 5
+	var wanted []string
+	for line := range strings.Lines(own) {
+		if fields := strings.Fields(line); len(fields) > options && fields[0] == id {
+			wanted = fields[device:options]
+		}
+	}
+
+	// A later mount hides an earlier one.
+	for line := range strings.Lines(ofInit) {
+		if fields := strings.Fields(line); len(fields) > options && slices.Equal(fields[device:options], wanted) {
+			allows = !slices.Contains(strings.Split(fields[options], ","), "nosuid")
+		}
+	}
+	return allows
+}
+
+// isNodev reports whether the file system of fd is mounted with nodev.
+func isNodev(fd handle) bool {
+	var st unix.Statfs_t
+	return unix.Fstatfs(fd, &st) == nil && st.Flags&unix.ST_NODEV != 0
+}
