@@ -39,7 +39,7 @@ func (m DiskMenu) tooSmall(d disk.Disk) bool { return d.Free < m.BackupSize || d
 
 // Choose resolves location to a target and passes that target to the accept callback. If location is empty, it
 // prompts for targets until the callback succeeds, or fails if it cannot prompt or --yes was given. It refuses a
-// backed-up folder, and has the user confirm a disk with NTFS.
+// backed-up folder and a bucket behind rclone, and has the user confirm a disk with NTFS.
 func (c Connector) Choose(
 	ctx context.Context, s *op.Session, location string, lockDays int, yes bool, menu DiskMenu, accept Accept,
 ) error {
@@ -51,6 +51,9 @@ func (c Connector) Choose(
 				return accept(t)
 			}
 			if err := RefuseOwnSource(t, c.Settings.Folders); err != nil {
+				return err
+			}
+			if err := refuseRcloneBucket(ctx, t); err != nil {
 				return err
 			}
 			if !c.AllowNTFS && usesNTFS(t) {

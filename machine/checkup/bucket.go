@@ -17,11 +17,11 @@ import (
 const versionDays = 30
 
 // Bucket warns if the bucket of a target keeps the data that coffer deletes, or has lifecycle rules that delete or
-// archive backups. It finds nothing for other kinds of targets.
+// archive backups. It also warns if a bucket is reached through rclone, and finds nothing for other targets.
 func Bucket(ctx context.Context, t *machine.Target) problem.List {
 	var found problem.List
 	if t.Kind() != "bucket" {
-		return nil
+		return rcloneBucket(ctx, t)
 	}
 
 	versioned, rules, err := bucketSettings(ctx, t)
