@@ -20,8 +20,8 @@ work as in .gitignore: "*.iso" matches anywhere, "/scratch" only at the top of a
 "node_modules/" only folders. You can also give a path, such as ~/Videos/raw or /s3/BUCKET/tmp.
 The name of a file that exists is taken literally, even if it contains brackets or wildcards.
 
-Without a PATTERN, show what is excluded. Snapper's .snapshots, read-only btrfs snapshots and
-.zfs folders are always excluded.`,
+Without a PATTERN, show what is excluded. Snapper's .snapshots, .zfs folders and read-only btrfs
+snapshots are always excluded, except for snapshots from "btrfs receive".`,
 		Example: "  coffer exclude\n  coffer exclude '*.iso' node_modules/\n  coffer exclude --undo '*.iso'",
 		Args:    cobra.ArbitraryArgs,
 		RunE: c.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {

@@ -60,7 +60,7 @@ func HoldsSnapshots(path string, dev uint64) bool {
 }
 
 // btrfsSnapshots reports whether path is a read-only Btrfs snapshot or the ".snapshots" subvolume used by the Snapper
-// tool.
+// tool. A snapshot from "btrfs receive" does not count, because its original is on another file system and may be gone.
 func btrfsSnapshots(path string) bool {
 	const (
 		getSubvolInfo  = 0x81f8943c // BTRFS_IOC_GET_SUBVOL_INFO
@@ -90,13 +90,13 @@ func btrfsSnapshots(path string) bool {
 
 	// This is btrfs_ioctl_get_subvol_info_args. Only a snapshot has a parent.
 	var info struct {
-		_            [288]byte
-		flags        uint64
-		uuid, parent [16]byte
-		_            [176]byte
+		_                      [288]byte
+		flags                  uint64
+		uuid, parent, received [16]byte
+		_                      [160]byte
 	}
 	_, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), getSubvolInfo, uintptr(unsafe.Pointer(&info)))
-	return errno == 0 && info.flags&readOnly != 0 && info.parent != [16]byte{}
+	return errno == 0 && info.flags&readOnly != 0 && info.parent != [16]byte{} && info.received == [16]byte{}
 }
 
 // knowsHoles reports whether fd's file system can be trusted to identify the holes in sparse files. ZFS cannot,

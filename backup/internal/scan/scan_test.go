@@ -621,8 +621,8 @@ func TestOverlayIsNotReadAgain(t *testing.T) {
 	}
 }
 
-// Snapper's subvolume and read-only snapshots are excluded, unless they are the source. Other subvolumes, and ordinary
-// folders called .snapshots, are saved.
+// Snapper's subvolume and read-only snapshots are excluded, unless they are the source or have been received. Other
+// subvolumes, and ordinary folders called .snapshots, are saved.
 func TestBtrfsSnapshots(t *testing.T) {
 	need.Disks(t)
 	need.Programs(t, "mkfs.btrfs")
@@ -636,7 +636,15 @@ func TestBtrfsSnapshots(t *testing.T) {
 		btrfs subvolume snapshot -r home frozen; btrfs subvolume snapshot home clone; mkdir home/.snapshots; touch home/.snapshots/d`)
 	f.want(f.scan(), map[string]string{".snapshots": "/", "frozen": "/", "archive": "/", "archive/c": "", "clone": "/", "clone/a": "",
 		"home": "/", "home/a": "", "home/.snapshots": "/", "home/.snapshots/d": ""})
-	f.src, f.last = f.src+"/frozen", nil
+
+	// An incremental receive makes a read-only snapshot of the previous one.
+	testuser.Shell(t, f.src, `mkdir inbox; touch home/e; btrfs subvolume snapshot -r home later; btrfs send frozen | btrfs receive inbox
+		btrfs send -p frozen later | btrfs receive inbox; btrfs subvolume delete inbox/frozen`)
+	disk := f.src
+	f.src, f.last = disk+"/inbox", nil
+	f.want(f.scan(), map[string]string{"later": "/", "later/a": "", "later/e": "", "later/.snapshots": "/", "later/.snapshots/d": ""})
+
+	f.src, f.last = disk+"/frozen", nil
 	f.want(f.scan(), map[string]string{"a": ""})
 }
 
