@@ -121,9 +121,11 @@ func (r patternReader) fullPath(typed string) string {
 	case first == "~":
 		return op.Absolute(typed)
 	case filepath.IsAbs(typed):
-		// Otherwise, "/scratch" means the top of each folder.
+		// Otherwise, "/scratch" means the top of each folder. The whole computer contains any path, so there it has to exist.
 		path := filepath.Clean(typed)
-		contains := func(f config.Folder) bool { return f.Path != "/" && (f.Path == path || r.relative(f, path) != "") }
+		contains := func(f config.Folder) bool {
+			return (f.Path != "/" || r.exists(path)) && (f.Path == path || r.relative(f, path) != "")
+		}
 		if slices.ContainsFunc(r.folders, contains) {
 			return path
 		}
@@ -205,7 +207,7 @@ func mayMatch(ctx context.Context, f config.Folder, pattern string) bool {
 		switch {
 		case rule.Match(rel, e.IsDir()):
 			return fs.ErrExist
-		case e.IsDir() && (others.Match(rel, true) || slices.Contains(shares, path)):
+		case e.IsDir() && (!rule.MayMatchBelow(rel) || others.Match(rel, true) || slices.Contains(shares, path)):
 			return fs.SkipDir
 		}
 		return ctx.Err()

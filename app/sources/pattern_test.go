@@ -52,3 +52,19 @@ func TestReadPattern(t *testing.T) {
 		}
 	}
 }
+
+// The fixed disks of the whole computer are folders of their own, which may have the same names at their top.
+func TestPathOfWholeMachineSparesOtherFolders(t *testing.T) {
+	reader := newPatternReader([]config.Folder{{Name: "all", Path: "/"}, {Name: "disk", Path: "/mnt/data"}}, "/")
+	reader.exists = func(path string) bool { return path == "/home/ben" }
+
+	for typed, want := range map[string]map[string]string{
+		"/home/ben":  {"all": "/home/ben"},
+		"/home/ben/": {"all": "/home/ben/"},
+		"/scratch":   {"all": "/scratch", "disk": "/scratch"},
+	} {
+		if got, err := reader.read(typed); err != nil || !maps.Equal(got, want) {
+			t.Errorf("%q: got %q, %v; want %q", typed, got, err, want)
+		}
+	}
+}

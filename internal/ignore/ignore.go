@@ -88,6 +88,22 @@ func (r Rules) Excludes(file string, dir bool) bool {
 	return r.Match(file, dir)
 }
 
+// MayMatchBelow reports whether a pattern can match anything inside dir, a path relative to the folder.
+func (r Rules) MayMatchBelow(dir string) bool {
+	names := strings.Split(dir, "/")
+	return slices.ContainsFunc(r, func(p pattern) bool {
+		for i, segment := range p.segments {
+			if i == len(names) || segment == "**" {
+				return true
+			}
+			if !matchName(segment, names[i]) {
+				return false
+			}
+		}
+		return false
+	})
+}
+
 // matchPath matches path components against pattern segments. It backtracks only to the last "**", so it runs in at
 // most quadratic time.
 func matchPath(segments, names []string) bool {

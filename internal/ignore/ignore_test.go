@@ -94,6 +94,17 @@ func TestFolder(t *testing.T) {
 	}
 }
 
+func TestMayMatchBelow(t *testing.T) {
+	for pattern, want := range map[string]bool{
+		"*.iso": true, "/a/b/c": true, "/*/b/c/d/": true, "/a/**/x": true, "!/a/b/c": true,
+		"/a": false, "/a/b": false, "/a/x/c": false, "/x/**": false, "# note": false,
+	} {
+		if got := New([]string{pattern}).MayMatchBelow("a/b"); got != want {
+			t.Errorf("%q: got %t", pattern, got)
+		}
+	}
+}
+
 // Check finds patterns without any effect, and proposes one that works.
 func TestCheck(t *testing.T) {
 	t.Setenv("HOME", "/home")
