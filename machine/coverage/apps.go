@@ -26,7 +26,7 @@ func Volumes(ctx context.Context, cfg *config.Settings) (found []Finding) {
 		}
 
 		if entries, err := os.ReadDir(v.Path); (err != nil || len(entries) > 0) && !isTarget(v.Path) && !osfs.IsVaultServerAt(v.Path) {
-			found = append(found, Finding{Kind: Volume, Folder: f, Path: v.Path, App: v.Project})
+			found = append(found, Finding{Kind: Volume, Folder: f, Path: v.Path, App: v.Project, Unreadable: os.IsPermission(err)})
 		}
 	}
 	return found

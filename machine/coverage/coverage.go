@@ -52,6 +52,9 @@ type Finding struct {
 
 	// Unseen means that only its files show a database server, so that coffer cannot find out how to dump it.
 	Unseen bool
+
+	// Unreadable means that this user may not read a volume, so that adding it cannot work.
+	Unreadable bool
 }
 
 // Problem describes f and the user's choices. Its severity is that for data which has not been seen before.
@@ -77,6 +80,9 @@ func (f Finding) Problem() problem.Problem {
 	case f.Kind == Share:
 		p.Kind = problem.Share
 		p = p.WithReason(summary, "it is a share or a cloud drive")
+	case f.Unreadable:
+		p.Hint = advice.Say("Set coffer up as root to include it.").Do("If it needs no backup", action.DismissOmission.For(name))
+		p = p.WithReason(summary, "the Docker project "+f.App+" stores files there, which you may not read")
 	case f.Kind == Volume:
 		p = p.WithReason(summary, "the Docker project "+f.App+" stores files there, outside your folders")
 	case f.Tenure == Visiting:

@@ -155,11 +155,9 @@ func TestNewVolumeNeedsAnAnswer(t *testing.T) {
 		if name != "empty" {
 			testfiles.Write(t, dir, name+"/file", "data")
 		}
-		mounts = append(mounts, fmt.Sprintf(`{"Source": %q, "RW": true}`, at(name)))
+		mounts = append(mounts, at(name))
 	}
-	const inspect = `[{"Mounts": [%s], "Config": {"Labels": {"com.docker.compose.project.working_dir": %q}}}]`
-	testfiles.Write(t, dir, "bin/docker", "#!/bin/sh\necho '"+fmt.Sprintf(inspect, strings.Join(mounts, ","), at("home/shop"))+"'\n")
-	testfiles.Must(t, os.Chmod(at("bin/docker"), 0o700))
+	fakeDocker(t, dir, mounts...)
 	h.want(coverage.CheckApps(t.Context(), h.Machine), "warning "+at("uploads"), "warning "+at("thumbnails"), "warning "+at("db"))
 
 	h.add(config.Folder{Path: at("uploads")})
@@ -209,4 +207,38 @@ func TestBlankDiskKeepsOldFiles(t *testing.T) {
 	wantMissing("with a blank disk for the folder", home)
 	testfiles.Must(t, h.GiveUpDisk(folder, home))
 	wantMissing("after the user has given it up")
+}
+
+// Docker's named volumes are closed to all but root.
+func TestUnreadableVolumeGetsAdviceThatWorks(t *testing.T) {
+	if !testuser.Isolate(t, testuser.DropPrivileges...) {
+		return
+	}
+	h, dir := newHome(t)
+	volume := filepath.Join(dir, "volumes/uploads")
+	testfiles.Write(t, volume, "file", "data")
+	fakeDocker(t, dir, volume)
+	testfiles.Must(t, os.Chmod(filepath.Dir(volume), 0))
+	defer func() { testfiles.Must(t, os.Chmod(filepath.Dir(volume), 0o700)) }()
+
+	found := coverage.CheckApps(t.Context(), h.Machine)
+	h.want(found, "warning "+volume)
+	for _, p := range found {
+		if hint := p.Hint.String(); strings.Contains(hint, "coffer add") || !strings.Contains(hint, "as root") {
+			t.Errorf("the advice is %q", hint)
+		}
+	}
+	h.accept(volume)
+	h.want(coverage.CheckApps(t.Context(), h.Machine))
+}
+
+// fakeDocker installs a docker whose only container belongs to a project in dir/home/shop, and mounts the volumes.
+func fakeDocker(t *testing.T, dir string, volumes ...string) {
+	var mounts []string
+	for _, path := range volumes {
+		mounts = append(mounts, fmt.Sprintf(`{"Source": %q, "RW": true}`, path))
+	}
+	const inspect = `[{"Mounts": [%s], "Config": {"Labels": {"com.docker.compose.project.working_dir": %q}}}]`
+	testfiles.Write(t, dir, "bin/docker", "#!/bin/sh\necho '"+fmt.Sprintf(inspect, strings.Join(mounts, ","), dir+"/home/shop")+"'\n")
+	testfiles.Must(t, os.Chmod(dir+"/bin/docker", 0o700))
 }

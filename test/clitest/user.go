@@ -57,6 +57,7 @@ func NewUser(t *testing.T) *User {
 	// The tests start thousands of short commands, which need not spend their time collecting garbage.
 	m := testuser.New(t, "TMPDIR="+os.TempDir(), testuser.AtNoon, "XDG_RUNTIME_DIR=", "GOGC=800")
 	m.Env = append(m.Env, "COFFER_CONFIG="+m.Path(".config/coffer/coffer.toml"))
+	m.Env = append(m.Env, "DOCKER_HOST=unix://"+m.Path("no-docker")) // the status looks for Compose projects
 	return &User{Machine: m, T: t}
 }
 
