@@ -13,6 +13,8 @@ import (
 	"coffer/backup/osfs"
 	"coffer/backup/tree"
 	"coffer/internal/config"
+	"coffer/internal/disk"
+	"coffer/internal/env"
 	"coffer/internal/human"
 )
 
@@ -142,6 +144,10 @@ func (s Server) inspectDir() (owner uint32, pidLines []string, ok bool) {
 // FindServers returns the running servers whose data directory satisfies want. Because a server's working directory is its
 // data directory, FindServers inspects processes instead of walking the file system.
 func FindServers(ctx context.Context, want func(dir string) bool) (all []Server) {
+	if _, simulated := env.As[disk.Env](); simulated {
+		return nil
+	}
+
 	containers := sync.OnceValue(func() []Container {
 		all, _ := Containers(ctx) // most machines have no Docker
 		return all

@@ -77,7 +77,7 @@ var checks = []check{
 	{anonymized: "a target's disk is a poor place for backups", run: eachTarget(DiskRisk), scope: Local, every: day,
 		timing: problem.Timing{After: day, Once: true}},
 	{anonymized: "some files are not backed up", run: coverage.CheckExclusions, scope: Local, every: time.Hour},
-	{anonymized: "a database or a Docker volume has no usable backup", run: coverage.CheckApps, scope: Local, every: day},
+	{anonymized: "a database or a Docker volume has no usable backup", run: coverage.CheckApps, scope: Local, every: time.Hour},
 	{anonymized: "the vault needs attention", run: nonBlocking(VaultVote), scope: Local, every: day, input: vaultModTime},
 
 	{anonymized: "a bucket's settings need attention", run: buckets, scope: Remote, every: day,

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// stayTime is how long after its first sighting data must be seen again to count as staying. It is less than a day, so that
-	// the second run of a daily check is enough.
+	// stayTime is how long after its first sighting data must be seen again to count as staying. It is longer than a working
+	// day, for which a share or a test database may be there, but short enough for a daily "coffer status" to notice.
 	stayTime = 20 * time.Hour
 
 	// absenceTime is how long data may be away without counting as new, such as a share that is not mounted at weekends.
