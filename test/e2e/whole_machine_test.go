@@ -23,7 +23,10 @@ func passwd(uid string) string {
 func newServer(t *testing.T, disk, uid string) *testuser.Machine {
 	t.Helper()
 	need.Mounts(t)
-	need.Slow(t) // the chroot needs a static coffer, which a short run does not build
+	need.Slow(t)
+
+	// The chroot has no C library, which the tests' usual build of coffer links.
+	static := testuser.Build(t, "test/static", `CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags='-s -w' -o "$OUT/" ./cmd/coffer`)
 
 	m := testuser.New(t)
 	m.Write("etc/passwd", passwd(uid))
@@ -31,7 +34,7 @@ func newServer(t *testing.T, disk, uid string) *testuser.Machine {
 	m.Write("var/lib/dpkg/status", "packages of "+uid)
 	m.Sh("mkdir -p mnt proc root tmp usr/bin; ln -s usr/bin bin; ln -s boot/" + uid + " vmlinuz")
 	m.Sh("mkdir -p " + disk + "/backup")
-	m.Sh("cp " + testuser.Program(t, "coffer") + " bin/")
+	m.Sh("cp " + static + "/coffer bin/")
 
 	m.Env = []string{"HOME=/root", "PATH=/usr/sbin:/usr/bin:/bin"}
 	m.Wrapper = []string{"unshare", "--mount", "bash", "-euc",
