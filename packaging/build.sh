@@ -148,7 +148,10 @@ for name in "${names[@]}"; do
 	formats=${FORMATS:-deb rpm tar.gz image}
 	case $name in
 	coffer) client ;;
-	coffer-vault) vault && formats=${formats/tar.gz/} ;; # it loads the driver of an HSM, so it needs libc
+	coffer-vault)
+		vault
+		formats=${formats/tar.gz/} # it loads the driver of an HSM, so it needs libc
+		;;
 	*) echo "build.sh: no package $name" >&2 && exit 2 ;;
 	esac
 	papers "$name"

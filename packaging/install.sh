@@ -20,13 +20,14 @@ PREFIX=${PREFIX/#\~/$HOME}
 PREFIX=${PREFIX%/}
 # Units and desktop entries contain the path, and each has its own rules for quoting.
 [[ $PREFIX =~ ^(/[[:alnum:]._+-]+)+$ ]] || fail "PREFIX must be an absolute path of letters, digits and ._+-, not '$PREFIX'"
-destination=${DESTDIR:-}$PREFIX
+DESTDIR=${DESTDIR:-}
+destination=${DESTDIR/#\~/$HOME}$PREFIX
 manifest=lib/coffer/installed-files
 
 # run_hook SCRIPT ARG... runs a script of the packages, which tells systemd about the change.
 run_hook() {
 	local name
-	[[ -z ${DESTDIR:-} && $EUID == 0 ]] && is_standard_prefix || return 0
+	[[ -z $DESTDIR && $EUID == 0 ]] && is_standard_prefix || return 0
 	for name in coffer coffer-vault; do
 		sh -c "$(hook "$name" "$1" "$PREFIX")" "$@"
 	done
@@ -43,6 +44,9 @@ stage() {
 	client_files "$1/coffer"
 	vault_files
 	file LICENSE share/doc/coffer/copyright
+
+	# zsh looks in vendor-completions only below /usr.
+	[[ $PREFIX == /usr ]] || mv "$prefix"/share/zsh/{vendor-completions,site-functions}
 
 	# In share, systemd finds a user's units also below ~/.local.
 	mkdir "$prefix/share/systemd"
@@ -88,8 +92,13 @@ install_files() {
 
 	echo "install: coffer $(<packaging/VERSION) is in $destination."
 	run_hook postinst configure "${previous:+upgrade}"
-	if [[ -z ${DESTDIR:-} && $PREFIX != "$HOME/.local" ]] && ! is_standard_prefix; then
-		echo "install: systemd does not look in $PREFIX. Before 'coffer setup', type: sudo systemctl link $PREFIX/lib/systemd/system/coffer*.service"
+	if [[ -z $DESTDIR && $PREFIX != "$HOME/.local" ]] && ! is_standard_prefix; then
+		cat <<-END
+			install: systemd does not look in $PREFIX. Before 'coffer setup' or 'coffer-vault up', type:
+			  sudo systemctl link $PREFIX/lib/systemd/system/coffer*.service
+			  sudo systemctl --global link $PREFIX/share/systemd/user/coffer*.service
+			  sudo systemd-sysusers $PREFIX/lib/sysusers.d/coffer-vault.conf
+		END
 	fi
 }
 

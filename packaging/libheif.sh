@@ -24,7 +24,7 @@ if ! verified "$archive"; then
 	mkdir -p .cache
 	work=$(mktemp -d .cache/libheif.XXXXXX)
 	trap 'rm -rf "$work"' EXIT
-	(cd "$work" && npm pack --loglevel=error --ignore-scripts "libheif-js@$version" >/dev/null) ||
+	(cd "$work" && npm pack --loglevel=error --no-update-notifier --ignore-scripts "libheif-js@$version" >/dev/null) ||
 		fail "cannot download libheif-js $version"
 	verified "$work/$name" || fail "the download of libheif-js $version has the wrong checksum"
 	mv "$work/$name" "$archive"
