@@ -15,8 +15,8 @@ TEST_PACKAGES := acl attr curl e2fsprogs fuse3 iproute2 openssh-client openssh-s
 SLOW_PACKAGES := awscli b3sum bindfs btrfs-progs bubblewrap busybox-static chromium dbus-daemon desktop-file-utils exfat-fuse \
   exfatprogs gocryptfs jq libnss3-tools mandoc mergerfs polkitd poppler-utils postgresql prometheus python3-boto3 python3-cbor2 \
   python3-cryptography python3-zstandard swtpm systemd udisks2 zbar-tools
-NIGHTLY_PACKAGES := clang crun debian-archive-keyring default-jdk-headless docker-compose docker.io firefox-esr fish iptables \
-  libavcodec59 libglib2.0-bin libxerial-sqlite-jdbc-java mariadb-server podman rpm ruby ruby-aws-sdk-s3 s3cmd s3fs wine wine64 zsh
+NIGHTLY_PACKAGES := clang crun debian-archive-keyring default-jdk-headless docker-compose docker.io firefox-esr iptables \
+  libavcodec59 libglib2.0-bin libxerial-sqlite-jdbc-java mariadb-server podman rpm ruby ruby-aws-sdk-s3 s3cmd s3fs wine wine64
 READER_PACKAGES := b3sum exfat-fuse exfatprogs poppler-utils python3-boto3 python3-cbor2 python3-cryptography python3-zstandard
 ARM_PACKAGES := gcc-aarch64-linux-gnu libc6-dev-arm64-cross
 RELEASE_PACKAGES := $(ARM_PACKAGES) debian-archive-keyring openssh-client zip

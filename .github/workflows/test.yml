@@ -43,8 +43,12 @@ jobs:
   nightly:
     if: github.event_name == 'schedule'
     runs-on: ubuntu-latest
+    container: # the tests install packages that Ubuntu lacks, such as firefox-esr
+      image: buildpack-deps:bookworm
+      options: --privileged --init --volume /dev:/dev --volume /var/tmp:/var/tmp
     timeout-minutes: 180
     steps:
+      - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0
@@ -56,7 +60,7 @@ jobs:
         with:
           node-version: 26
       - uses: mamba-org/setup-micromamba@v2
-      - run: sudo env "PATH=$PATH" .ci/nightly
+      - run: .ci/nightly
 
   govulncheck:
     runs-on: ubuntu-latest
