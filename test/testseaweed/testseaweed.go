@@ -1,5 +1,5 @@
 // Package testseaweed runs a real SeaweedFS server for tests, as a second implementation of S3 besides MinIO. It
-// supports versioning and Object Lock. Only "make test-full" installs it, so short runs skip the tests that use it.
+// supports versioning and Object Lock. "make test" does not install it, so short runs skip the tests that use it.
 package testseaweed
 
 import (
