@@ -33,6 +33,13 @@ run_hook() {
 	done
 }
 
+# tell_own_service VERB runs systemctl on the service of a user who has installed coffer for themselves alone.
+tell_own_service() {
+	[[ -z $DESTDIR && $PREFIX == "$HOME/.local" && -S ${XDG_RUNTIME_DIR:-}/systemd/private ]] || return 0
+	systemctl --user daemon-reload
+	systemctl --user "$1" coffer.service
+}
+
 # systemd looks for the units of system services only in these prefixes.
 is_standard_prefix() { [[ $PREFIX == /usr || $PREFIX == /usr/local ]]; }
 
@@ -92,6 +99,7 @@ install_files() {
 
 	echo "install: coffer $(<packaging/VERSION) is in $destination."
 	run_hook postinst configure "${previous:+upgrade}"
+	tell_own_service try-restart
 	if [[ -z $DESTDIR && $PREFIX != "$HOME/.local" ]] && ! is_standard_prefix; then
 		cat <<-END
 			install: systemd does not look in $PREFIX. Before 'coffer setup' or 'coffer-vault up', type:
@@ -107,6 +115,7 @@ uninstall_files() {
 	files=$(cat "$destination/$manifest" 2>/dev/null) || fail "'make install' has installed nothing in $destination"
 	[[ -w $destination ]] || fail "cannot write to $destination. Type 'sudo make uninstall'."
 	run_hook prerm remove
+	tell_own_service stop
 	remove <<<"$files"
 	run_hook postrm remove
 	echo "uninstall: coffer is removed from $destination. Its settings, keys and backups remain."

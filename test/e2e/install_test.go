@@ -53,9 +53,15 @@ func TestMakeInstall(t *testing.T) {
 	}
 
 	b.Sh("make -C /root/coffer uninstall; test -e /etc/coffer/coffer.toml -a ! -e /usr/local/lib/coffer")
+	b.WaitForOutput(1, "", "pidof", "cofferd")
 	if after := b.Sh(listFiles); after != before {
 		t.Errorf("before the installation:\n%s\nafter its removal:\n%s", before, after)
 	}
+
+	// Without root, a user installs coffer for themselves.
+	b.Sh("cp -a /root/coffer /srv/coffer")
+	alice.Sh(`make -C /srv/coffer install PREFIX=~/.local; ~/.local/bin/coffer service start
+		systemctl --user is-active coffer; make -C /srv/coffer uninstall PREFIX=~/.local`)
 	if out, _, _ := b.Run("pidof", "cofferd"); out != "" {
 		t.Errorf("still running after the removal: %s", out)
 	}
