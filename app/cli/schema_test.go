@@ -56,7 +56,7 @@ var sameSchemaAs = map[string]string{
 
 // onlyOutcome matches the commands that only change or test something.
 var onlyOutcome = regexp.MustCompile(
-	`^(add|import|load|off|pause|purge|remove|config test|(heirs|notify|target) \w+|s3 (abort|off|move|key remove)|service start)$`)
+	`^(add|import|load|off|pause|purge|remove|config (confirm|test)|(heirs|notify|target) \w+|s3 (abort|off|move|key remove)|service start)$`)
 
 // schemaOf returns the JSON schema of an answer. The descriptions are the comments of its type.
 func schemaOf(t *testing.T, name string, answer any, comments map[string]string) []byte {
@@ -113,7 +113,9 @@ func schemaOf(t *testing.T, name string, answer any, comments map[string]string)
 	return append(text, '\n')
 }
 
-var problemKindFiles = []string{"internal/problem/kind.go", "machine/checkup/checks.go", "machine/heirs.go"}
+var problemKindFiles = []string{
+	"internal/problem/kind.go", "machine/checkup/checks.go", "machine/checkup/settings.go", "machine/heirs.go",
+}
 
 // A script must be able to act on a kind without knowing which command printed it.
 func TestKindsHaveOneMeaning(t *testing.T) {

@@ -70,7 +70,7 @@ var harmless = map[string][]string{
 	"writes only a backup to one target, which is in the matrix": {"restore"},
 	"changes only this machine": {
 		"pause", "web", "add", "remove", "exclude", "dismiss", "off", "target remove", "config show", "config edit", "config test",
-		"notify ntfy", "notify gotify", "notify webhook", "notify ping",
+		"config confirm", "notify ntfy", "notify gotify", "notify webhook", "notify ping",
 	},
 	"writes only key files and the vault": {
 		"password", "key print", "heirs print", "heirs replace", "heirs remove", "friends list", "friends join", "friends invite",
