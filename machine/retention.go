@@ -3,6 +3,7 @@ package machine
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"reflect"
@@ -40,13 +41,22 @@ func (m *Machine) keepFile() statefile.File[*config.Keep] {
 	return statefile.JSON[*config.Keep](filepath.Join(m.Settings.StateDir, "keep.json"))
 }
 
+// recordedKeep returns the content of keepFile. A damaged record counts as none, because the latest snapshot has a copy.
+func (m *Machine) recordedKeep() (*config.Keep, error) {
+	recorded, err := m.keepFile().Read()
+	if errors.Is(err, statefile.ErrDamaged) {
+		return nil, nil
+	}
+	return recorded, err
+}
+
 // KeepInForce returns the retention policy that decides which snapshots expire. It reads only local state, so use
 // [Machine.Retention] to delete anything.
 func (m *Machine) KeepInForce() config.Keep {
-	recorded, err := m.keepFile().Read()
+	recorded, err := m.recordedKeep()
 	switch {
 	case err != nil:
-		// The record may have kept anything. The status asks for a confirmation, which replaces it.
+		// The record may have kept anything. The status asks for a confirmation, which reports the error.
 		return config.Keep{All: true}
 	case recorded == nil:
 		return m.Settings.Keep
@@ -66,9 +76,9 @@ func (m *Machine) ConfirmKeep(k config.Keep) error {
 }
 
 // Retention returns the policy in force, and records it. If there is no record yet, as after an upgrade or a recovery, it
-// takes the previous policy from the latest snapshot in repo.
+// takes the previous policy from the latest snapshot.
 func (m *Machine) Retention(ctx context.Context, repo *Repository) (snapshot.Retention, error) {
-	recorded, err := m.keepFile().Read()
+	recorded, err := m.recordedKeep()
 	if err != nil || m.Settings.IgnoresKeep() {
 		// This is not a policy that the user has chosen, so it is not recorded.
 		return RetentionPolicy(config.Keep{All: true}), nil
@@ -97,20 +107,15 @@ func (m *Machine) Retention(ctx context.Context, repo *Repository) (snapshot.Ret
 	return RetentionPolicy(inForce), nil
 }
 
-// keepOfLastSnapshot returns the policy that was in force at this machine's latest snapshot in repo, or else the one in the
+// keepOfLastSnapshot returns the policy that was in force at this machine's latest snapshot, or else the one in the
 // settings. A recovery has taken the settings from a predecessor's snapshot, so that counts only for an open confirmation.
 func (m *Machine) keepOfLastSnapshot(ctx context.Context, repo *Repository) (*config.Keep, error) {
-	if len(repo.ListedIDs()) == 0 {
-		return new(m.Settings.Keep), nil
-	}
-
-	// Damage is reported by the operations that it affects.
-	all, err := repo.Snapshots(ctx)
-	if IsInaccessible(err) {
+	own, err := m.ownSnapshots(ctx, repo)
+	if err != nil {
 		return nil, err
 	}
 
-	for _, s := range slices.Backward(repo.WithoutForged(repo.Own(all))) {
+	for _, s := range slices.Backward(own) {
 		var saved SavedSettings
 		if json.Unmarshal(s.Settings, &saved) != nil {
 			continue // an imported snapshot has no settings
@@ -125,4 +130,32 @@ func (m *Machine) keepOfLastSnapshot(ctx context.Context, repo *Repository) (*co
 		break
 	}
 	return new(m.Settings.Keep), nil
+}
+
+// ownSnapshots returns this machine's snapshots in repo and in the caches of all targets, oldest first and with duplicates.
+// The caches matter because repo may be new, or may have been offline while the policy changed.
+func (m *Machine) ownSnapshots(ctx context.Context, repo *Repository) (own []*snapshot.Snapshot, err error) {
+	if len(repo.ListedIDs()) > 0 {
+		// Damage is reported by the operations that it affects.
+		all, err := repo.Snapshots(ctx)
+		if IsInaccessible(err) {
+			return nil, err
+		}
+		own = repo.WithoutForged(repo.Own(all))
+	}
+
+	for _, t := range m.targets {
+		if len(t.Repositories().ListedIDs()) == 0 {
+			continue
+		}
+		cached, err := t.Repositories().Cached()
+		if err != nil {
+			return nil, err
+		}
+		for _, r := range cached {
+			own = append(own, r.WithoutForged(r.Own(r.CachedSnapshots(ctx)))...)
+		}
+	}
+	slices.SortFunc(own, snapshot.OldestFirst)
+	return own, nil
 }

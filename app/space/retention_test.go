@@ -106,6 +106,17 @@ func TestPreviousPolicyKeepsHistory(t *testing.T) {
 			p.setKeep("daily = 1")
 			p.saveChange("with the new policy")
 		},
+		"an upgrade, after which the first backup goes to a new target": func(p historyUser) {
+			p.AddSecondTarget()
+			p.settings = p.Read(settingsFile)
+			p.Check(os.Remove(record(p)))
+			p.setKeep("daily = 1")
+
+			m := p.Open()
+			folder := m.Settings.Folders[0]
+			_, _, err := m.Targets()[1].Backup(p.T.Context(), folder, m.BackupOptions(folder))
+			p.Check(err)
+		},
 		"a damaged record": func(p historyUser) {
 			p.Check(os.WriteFile(record(p), []byte("{"), 0o600))
 			p.setKeep("daily = 1")
@@ -121,12 +132,19 @@ func TestPreviousPolicyKeepsHistory(t *testing.T) {
 	}
 }
 
-// An upgrade asks nothing of a user whose short policy is already in use.
+// Neither an upgrade nor a damaged record asks anything of a user whose short policy is already in use.
 func TestUpgradeKeepsPolicyInUse(t *testing.T) {
-	need.Slow(t)
-	p := withHistory(t)
-	p.KeepOnlyLastBackup()
-	p.saveChange("with the short policy")
-	p.Check(os.Remove(filepath.Join(p.Settings().StateDir, "keep.json")))
-	p.wantAfterForget(false)
+	for name, lose := range map[string]func(file string) error{
+		"no record":      os.Remove,
+		"damaged record": func(file string) error { return os.WriteFile(file, []byte("{"), 0o600) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			need.Slow(t)
+			p := withHistory(t)
+			p.KeepOnlyLastBackup()
+			p.saveChange("with the short policy")
+			p.Check(lose(filepath.Join(p.Settings().StateDir, "keep.json")))
+			p.wantAfterForget(false)
+		})
+	}
 }
