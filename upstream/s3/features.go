@@ -24,6 +24,7 @@ const (
 	checksums      features = 1 << iota // x-amz-checksum-crc32c, as a header or a trailer
 	conditions                          // If-Match and If-None-Match
 	unsignedChunks                      // a stream with a checksum in its trailer, and no signature for each chunk
+	spareChecksums                      // a checksum on a stream or part, before the service has demanded one
 )
 
 // negotiate sends a request with as many of the desired optional S3 features as the service supports. If the send

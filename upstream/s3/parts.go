@@ -67,7 +67,7 @@ func (b *Backend) PutPart(
 			return requireETag(done.ETag, err)
 		}
 		if b.needsChecksums(ctx) {
-			return classify(ctx, src.sendPartWithChecksum(send))
+			return b.noteChecksumRefusal(classify(ctx, src.sendPartWithChecksum(send)))
 		}
 		err := src.send(func(r io.Reader) error { return send(r, minio.PutObjectPartOptions{}) })
 		return b.noteChecksumDemand(classify(ctx, err))

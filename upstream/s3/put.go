@@ -56,7 +56,8 @@ func (b *Backend) put(
 	return b.retry.Put(ctx, b, name, src.body, func() (upstream.Info, error) {
 		// Ask for a CRC32C if the body can be read twice. S3 also demands a checksum for an object with a lock.
 		var desired features
-		if src.canReadTwice() || b.locks(name) || b.needsChecksums(ctx) {
+		alwaysSummed := src.canReadTwice() || b.locks(name)
+		if alwaysSummed || b.needsChecksums(ctx) {
 			desired = checksums
 		}
 
@@ -65,8 +66,11 @@ func (b *Backend) put(
 			etag, err = b.sendObject(ctx, name, src, o, enabled)
 			return err
 		})
-		if desired == 0 {
+		switch {
+		case desired == 0:
 			err = b.noteChecksumDemand(err)
+		case !alwaysSummed:
+			err = b.noteChecksumRefusal(err)
 		}
 		if err != nil {
 			return upstream.Info{}, err

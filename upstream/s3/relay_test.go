@@ -105,6 +105,10 @@ func TestProviderRules(t *testing.T) {
 		"key limited to a prefix":          testKeyForPrefix,
 		"default retention":                testDefaultRetention,
 		"default retention without notice": testUnexpectedRetention,
+		"lock without trailers":            testLockWithoutTrailers,
+		"several transitions":              testSeveralTransitions,
+		"uploads cannot be listed":         testHiddenUploads,
+		"copies are limited":               testCopyLimit,
 		"completion fails after 200":       testErrorInsideSuccess,
 		"completion has no ETag":           testEmptyETag,
 		"conditional writes conflict":      testConditionalConflict,
@@ -215,8 +219,9 @@ func testDefaultRetention(t *testing.T, server *testminio.Server) {
 	}
 }
 
-// If the bucket gets its lock later, the first refusal is temporary.
-func testUnexpectedRetention(t *testing.T, server *testminio.Server) {
+// wantSecondTryToWork stores a stream and a part, each with a new backend. The first attempt must fail only temporarily.
+func wantSecondTryToWork(t *testing.T, open func() *s3.Backend) {
+	t.Helper()
 	data := backendtest.Bytes(200_000)
 	for name, store := range map[string]func(*s3.Backend) error{
 		"parts": func(b *s3.Backend) error { return uploadInOnePart(t, b, "parts", data, upstream.PutOptions{}) },
@@ -225,12 +230,106 @@ func testUnexpectedRetention(t *testing.T, server *testminio.Server) {
 			return err
 		},
 	} {
-		b := mustOpen(t, behind(t, s3Config(t, server), demandChecksums))
+		b := open()
 		if first, second := store(b), store(b); !errors.Is(first, upstream.ErrUnavailable) || second != nil {
-			t.Fatalf("%s: got %v, and then %v", name, first, second)
+			t.Errorf("%s: got %v, and then %v", name, first, second)
+			continue
 		}
 		wantContent(t, b, name, data)
 	}
+}
+
+// If the bucket gets its lock later, the first refusal is temporary.
+func testUnexpectedRetention(t *testing.T, server *testminio.Server) {
+	wantSecondTryToWork(t, func() *s3.Backend { return mustOpen(t, behind(t, s3Config(t, server), demandChecksums)) })
+}
+
+// A service may verify the checksum in a header, but refuse one in a trailer or on a part of an upload that has declared
+// no algorithm, as Amazon did until 2024. Without a default retention, such a bucket works without them.
+func testLockWithoutTrailers(t *testing.T, server *testminio.Server) {
+	wantSecondTryToWork(t, func() *s3.Backend {
+		b := mustOpen(t, behind(t, s3Config(t, server), func(w http.ResponseWriter, r *http.Request, minio http.Handler) {
+			switch {
+			case r.URL.Query().Has("object-lock"):
+				refuse(w, r, 403, "AccessDenied", "Access Denied")
+			case r.Header.Get("X-Amz-Trailer") != "":
+				refuse(w, r, 400, "InvalidRequest", "Checksum Type mismatch occurred, expected checksum Type: null")
+			default:
+				minio.ServeHTTP(w, r)
+			}
+		}))
+		backendtest.Put(t, b, "small", []byte("x"), upstream.PutOptions{})
+		return b
+	})
+}
+
+// A rule at Amazon may have several transitions. MinIO accepts only one, and only to a tier, so the relay adds them.
+func testSeveralTransitions(t *testing.T, server *testminio.Server) {
+	const rules = `<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter></Filter>
+		<Transition><Days>90</Days><StorageClass>GLACIER</StorageClass></Transition>
+		<Transition><Days>30</Days><StorageClass>STANDARD_IA</StorageClass></Transition>
+		</Rule></LifecycleConfiguration>`
+	b := mustOpen(t, behind(t, s3Config(t, server), func(w http.ResponseWriter, r *http.Request, minio http.Handler) {
+		if r.URL.Query().Has("lifecycle") {
+			fmt.Fprint(w, rules)
+			return
+		}
+		minio.ServeHTTP(w, r)
+	}))
+	if got, err := b.Lifecycle(t.Context()); got == nil || got.Archive != "GLACIER" {
+		t.Errorf("got %+v, %v", got, err)
+	}
+}
+
+// Uploading in parts does not need the permission to list uploads. Where that is needed, the error names it.
+func testHiddenUploads(t *testing.T, server *testminio.Server) {
+	b := mustOpen(t, behind(t, s3Config(t, server), func(w http.ResponseWriter, r *http.Request, minio http.Handler) {
+		if r.Method == http.MethodGet && r.URL.Query().Has("uploads") {
+			refuse(w, r, 403, "AccessDenied", "Access Denied")
+			return
+		}
+		minio.ServeHTTP(w, r)
+	}))
+	testfiles.Must(t, uploadInOnePart(t, b, "object", []byte("text"), upstream.PutOptions{}))
+
+	err := b.ListMultipart(t.Context(), "", func(upstream.Upload) error { return nil })
+	if !s3.IsDenied(err) || !strings.Contains(fmt.Sprint(errhint.Of(err)), "s3:ListBucketMultipartUploads") {
+		t.Errorf("got %v with the hint %q", err, errhint.Of(err))
+	}
+}
+
+// Backblaze limits what one request copies. The relay's limit is smaller; TestCopiesFitBackblaze checks the real one.
+func testCopyLimit(t *testing.T, server *testminio.Server) {
+	const limit = 5 << 20
+	b := mustOpen(t, behind(t, s3Config(t, server), func(w http.ResponseWriter, r *http.Request, minio http.Handler) {
+		if r.Header.Get("X-Amz-Copy-Source") != "" && !copiesAtMost(r, limit) {
+			refuse(w, r, 400, "EntityTooLarge", "The copy source is too large.")
+			return
+		}
+		minio.ServeHTTP(w, r)
+	}))
+	b.SetMaxCopy(limit)
+	data := backendtest.Bytes(limit + 1)
+	backendtest.Put(t, b, "source", data, upstream.PutOptions{})
+
+	_, err := b.Copy(t.Context(), "copy", "source", upstream.PutOptions{})
+	testfiles.Must(t, err)
+	wantContent(t, b, "copy", data)
+}
+
+// copiedRange returns the length of the range that r copies, or 0 if it names none.
+func copiedRange(r *http.Request) int64 {
+	var first, last int64
+	if _, err := fmt.Sscanf(r.Header.Get("X-Amz-Copy-Source-Range"), "bytes=%d-%d", &first, &last); err != nil {
+		return 0
+	}
+	return last - first + 1
+}
+
+// copiesAtMost reports whether r copies a range of up to limit bytes.
+func copiesAtMost(r *http.Request, limit int64) bool {
+	length := copiedRange(r)
+	return length > 0 && length <= limit
 }
 
 // Amazon sends the status 200 before it joins the parts, and reports a failure in the body.
@@ -322,12 +421,10 @@ func TestCopiesFitBackblaze(t *testing.T) {
 	var copied int64
 	b := scripted(t, s3.Config{}, func(r *http.Request) *http.Response {
 		if r.Header.Get("X-Amz-Copy-Source") != "" {
-			var first, last int64
-			_, err := fmt.Sscanf(r.Header.Get("X-Amz-Copy-Source-Range"), "bytes=%d-%d", &first, &last)
-			if err != nil || last-first >= limit {
+			if !copiesAtMost(r, limit) {
 				return newResponse(r, 400, "EntityTooLarge")
 			}
-			copied += last - first + 1
+			copied += copiedRange(r)
 		}
 		response := newSuccess(r, "etag", "<Result><Bucket>bucket</Bucket><UploadId>id</UploadId><ETag>etag</ETag></Result>")
 		response.Header.Set("Content-Length", strconv.FormatInt(size, 10))

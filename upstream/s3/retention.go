@@ -20,13 +20,13 @@ import (
 // therefore get a checksum only where it may be needed.
 
 // needsChecksums reports whether every upload and part should have a checksum. That is so if the service has demanded
-// one, or if it has shown that it verifies checksums and the bucket may have object lock. The lock counts even
+// one, or if it has verified a checksum and refused none, and the bucket may have object lock. The lock counts even
 // without a default retention, because the bucket's owner can add one at any time.
 func (b *Backend) needsChecksums(ctx context.Context) bool {
 	if b.demandsChecksums.Load() {
 		return true
 	}
-	verifies := b.echoesCRC.Load() && features(b.refused.Load())&checksums == 0
+	verifies := b.echoesCRC.Load() && features(b.refused.Load())&(checksums|spareChecksums) == 0
 	return verifies && b.mayHaveObjectLock(ctx)
 }
 
@@ -58,11 +58,22 @@ func (b *Backend) noteChecksumDemand(err error) error {
 	return fmt.Errorf("%w: %w", upstream.ErrUnavailable, err)
 }
 
+// noteChecksumRefusal examines the result of a request that had a checksum because of [Backend.needsChecksums]. A
+// service that verifies the checksum in a header may still refuse one in a trailer or on a part. Unless it has demanded
+// checksums, later requests then go without, and the error becomes [upstream.ErrUnavailable] so that this one is repeated.
+func (b *Backend) noteChecksumRefusal(err error) error {
+	if b.demandsChecksums.Load() || !isUnsupported(responseOf(err)) {
+		return err
+	}
+	b.refused.Or(uint32(spareChecksums))
+	return fmt.Errorf("%w: %w", upstream.ErrUnavailable, err)
+}
+
 // sendPartWithChecksum is like [source.send] for a part, and passes fn the options that add a checksum. That is an MD5
 // if the body can be read twice, and a trailing CRC32C otherwise.
 //
 // The upload is not created with a checksum algorithm, so the checksum applies to this request only. Amazon's SDKs
-// send parts in the same way by default.
+// send parts in the same way by default. The completion must not repeat these checksums, or Amazon refuses it.
 func (s *source) sendPartWithChecksum(fn func(io.Reader, minio.PutObjectPartOptions) error) error {
 	if s.canReadTwice() {
 		sum, err := s.checksum(md5.New())
