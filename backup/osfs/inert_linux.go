@@ -16,8 +16,13 @@ func isNosuid(fd handle) bool {
 		return false
 	}
 
-	// Some releases of systemd add nosuid to all mounts of a service with NoNewPrivileges, such as ours. That says
-	// nothing about the files, so the same mount in the namespace of init decides. An unreadable file is empty.
+	// Some releases of systemd add nosuid to all mounts of a service with NoNewPrivileges, such as ours. That is not the
+	// case here if the root lacks the option, which saves reading the mount tables for each file.
+	if unix.Statfs("/", &st) == nil && st.Flags&unix.ST_NOSUID == 0 {
+		return true
+	}
+
+	// Otherwise, the same mount in the namespace of init decides. An unreadable file is empty.
 	info, _ := os.ReadFile(fmt.Sprint("/proc/self/fdinfo/", fd))
 	own, _ := os.ReadFile("/proc/self/mountinfo")
 	ofInit, _ := os.ReadFile("/proc/1/mountinfo")
