@@ -28,6 +28,7 @@ func TestBucketBehindRclone(t *testing.T) {
 	p.Write("rclone.conf", remotes+"[old]\ntype = alias\nremote = "+p.Path("drive")+"\n")
 
 	p.WantOutput("https://HOST/BUCKET", cli.ExitFailed, setUp("rclone:cloud:pail/backup")...)
+	p.WantOutput("coffer recover", cli.ExitFailed, setUp("rclone:cloud:pail/backup")...)
 	p.Coffer(cli.ExitOK, setUp("rclone:old:backup")...)
 	p.Coffer(cli.ExitOK, "backup")
 	p.WantOutput("https://HOST/BUCKET", cli.ExitFailed, "target", "add", "rclone:blaze:pail/backup")
