@@ -26,9 +26,12 @@ func (n *Node) putWithoutAdmission(p *protocol.PutBatch) error {
 
 // partsWithoutAdmission returns those parts of p that need no admission. Besides resets, these are the parts that the ledger
 // already has. They change nothing, but clients resend one to ask whether the daily quota is used up.
+//
+// It does not ask [Node.acceptsReset], because this server may not know yet that the one which forwards a reset was upgraded.
+// That server has stored the reset, so dropping it here would leave the next guess without a quorum.
 func (n *Node) partsWithoutAdmission(p *protocol.PutBatch) []protocol.AccountPart {
 	id := p.Owner.AccountID()
-	if !n.acceptsReset(id) {
+	if hasRecord := n.ledger.Placement(id).Threshold > 0; !hasRecord {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Clone(p.Parts), func(part protocol.AccountPart) bool {
@@ -36,7 +39,7 @@ func (n *Node) partsWithoutAdmission(p *protocol.PutBatch) []protocol.AccountPar
 	})
 }
 
-// acceptsReset reports whether this server accepts an account's reset without an admission; see [ledger.Quorum.AcceptsReset].
+// acceptsReset reports whether this server accepts a client's reset without an admission; see [ledger.Quorum.AcceptsReset].
 func (n *Node) acceptsReset(id protocol.AccountID) bool {
 	quorum := ledger.Quorum{Record: n.ledger.Placement(id)}
 	quorum.Friends, quorum.Members = n.members()

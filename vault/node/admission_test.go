@@ -2,6 +2,7 @@ package node_test
 
 import (
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 
@@ -100,4 +101,37 @@ func TestRemovedOwnerDuringUpgrade(t *testing.T) {
 	restartAnna()
 	w.Eventually("the guesses are cleared", func() error { return guest.VerifyPassword(t.Context(), "right") })
 	w.WantRecovers(guest, card, "right")
+}
+
+// Ben's server has just been upgraded and accepts a reset, while Anna's still takes it for one of 1.0.0-rc.5.
+func TestResetReachesServerWithOutdatedVersions(t *testing.T) {
+	need.Slow(t)
+	w := worldtest.New(t, 3)
+	guest, card := removedGuest(w)
+	anna, ben := w.Servers[0], w.Servers[1]
+	for _, s := range w.Servers[1:] {
+		testvault.Forge(s, protocol.PathGossip, func(r *protocol.GossipResponse) { r.Status.Version = protocol.QuorumVersion })
+	}
+	for _, s := range w.Servers[:2] {
+		s.Stop()
+		s.Start()
+		w.WaitConnected()
+	}
+
+	owner := w.Owner(guest)
+	number := w.Account(ben, card).State.Numbers[protocol.KindReset] + 1
+	reset := &protocol.PutBatch{
+		Owner: protocol.Public(owner),
+		Parts: []protocol.AccountPart{protocol.NewAccountPart(owner, protocol.KindReset, number, nil)},
+	}
+	if err := w.Call(anna, protocol.PathPut, reset, new(protocol.State)); !worldtest.IsRefusal(err, protocol.NotAdmitted) {
+		t.Fatalf("Anna's server knows of no quorum, but answers %v", err)
+	}
+	w.Eventually("Ben's server accepts the reset", func() error { return w.Call(ben, protocol.PathPut, reset, new(protocol.State)) })
+	w.Eventually("Anna's server has the reset", func() error {
+		if got := w.Account(anna, card).State.Numbers[protocol.KindReset]; got != number {
+			return fmt.Errorf("it has reset %d, want %d", got, number)
+		}
+		return nil
+	})
 }
