@@ -468,7 +468,7 @@ func (r *recoveryRun) supplyAccessKey(ctx context.Context, s *op.Session, t *con
 
 	switch {
 	case keys == nil:
-		return false, nil
+		return !r.mayPrompt && targets.ShareCredentialsFile(ctx, s, t, r.Target), nil
 	case r.connector.ReadOnly:
 		t.Keys = keys
 		return true, nil

@@ -66,12 +66,6 @@ func HasDefaultKey() bool {
 	return err == nil
 }
 
-// PermanentDefaultKey returns the access key in the environment or ~/.aws/credentials, unless it is temporary.
-func PermanentDefaultKey() (access, secretKey string, ok bool) {
-	key, err := awsCredentials().GetWithContext(nil)
-	return key.AccessKeyID, key.SecretAccessKey, err == nil && key.SessionToken == ""
-}
-
 // ErrNoAccessKey is the [upstream.ErrNoLogin] of a bucket whose access key cannot be read.
 var ErrNoAccessKey = errhint.Reword(upstream.ErrNoLogin, "there is no access key")
 

@@ -62,7 +62,4 @@ func TestCredentialsFileAsSaved(t *testing.T) {
 			wantKey(t, name, Config{})
 		}
 	}
-	if access, secretKey, ok := PermanentDefaultKey(); !ok || access != "id" || secretKey != exampleSecret {
-		t.Errorf("the key for other targets is %q and %q", access, secretKey)
-	}
 }
