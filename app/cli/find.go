@@ -106,8 +106,8 @@ func (c *cli) findPath(ctx context.Context, cat *catalog.Catalog, path string, u
 	if v.Entry.Dir() {
 		return c.listFolder(ctx, cat, path, v, until)
 	}
-	if real := cat.LinkedFolder(ctx, path, v); real != "" {
-		defer c.note("  This is a link. To list the files behind it: coffer find %s%s", op.ShellPath(real), cat.Options())
+	if real := cat.BehindLink(ctx, path, v); real != "" {
+		defer c.note("  This is a link. To list what it leads to: coffer find %s%s", op.ShellPath(real), cat.Options())
 	}
 
 	// readErr is the error for backups that could not be searched. The other versions are still listed.

@@ -175,3 +175,17 @@ func TestRestoreOfLinkToFolder(t *testing.T) {
 	p.Sh("rm Photos")
 	p.WantTranscript("✓ Photos is back, as of today …", "restore", "Photos")
 }
+
+// The same holds for a file, whether it has been overwritten or deleted.
+func TestRestoreOfLinkToFile(t *testing.T) {
+	p := clitest.NewSetUpUser(t)
+	p.Sh("mkdir disk; echo secret >disk/passwords; ln -s disk/passwords link")
+	p.Coffer(cli.ExitOK, "backup")
+
+	for _, accident := range []string{"echo broken >link", "rm disk/passwords"} {
+		p.Sh(accident)
+		p.WantIncomplete("Repeat the command with ~/disk/passwords instead.", "restore", "link")
+	}
+	p.Coffer(cli.ExitOK, "restore", p.Path("disk/passwords"))
+	p.WantFile("link", "secret\n")
+}

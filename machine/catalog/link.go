@@ -44,35 +44,42 @@ func (cat *Catalog) checkMoved(ctx context.Context, path string) error {
 	return ctx.Err()
 }
 
-// LinkedFolder returns the path under which the files behind a symlink are backed up, if path is a link to such a folder
-// both on the disk and in the version v. Otherwise, it returns "". To its user, such a link is simply the folder.
-func (cat *Catalog) LinkedFolder(ctx context.Context, path string, v Version) string {
+// BehindLink returns the path under which the data behind a symlink is backed up, if path is a link to such a folder or file
+// both on the disk and in the version v. Otherwise, it returns "". To its user, such a link is simply the folder or file.
+func (cat *Catalog) BehindLink(ctx context.Context, path string, v Version) string {
 	if v.Entry.Type != "symlink" || !cat.ofThisMachine() || config.OnShare(path) {
 		return ""
 	}
-	if target, err := os.Readlink(path); err != nil || target != v.Entry.Target {
+	target, err := os.Readlink(path)
+	if err != nil || target != v.Entry.Target {
 		return ""
 	}
 
 	real, err := filepath.EvalSymlinks(path)
+	if errors.Is(err, os.ErrNotExist) { // the user may be looking for the deleted destination
+		if !filepath.IsAbs(target) {
+			target = filepath.Join(filepath.Dir(path), target)
+		}
+		_, real, err = config.ExistingPrefix(target)
+	}
 	if err != nil {
 		return ""
 	}
-	if folder, err := cat.At(ctx, real, time.Time{}); err != nil || !folder.Entry.Dir() {
+	if data, err := cat.At(ctx, real, time.Time{}); err != nil || (!data.Entry.Dir() && data.Entry.Type != "file") {
 		return ""
 	}
 	return real
 }
 
-// linkGaps warns if the user asks for a folder by the name of a link to it, because a restore follows no link.
+// linkGaps warns if the user asks for a folder or file by the name of a link to it, because a restore follows no link.
 func (cat *Catalog) linkGaps(ctx context.Context, p PlanEntry) []report.Gap {
-	real := cat.LinkedFolder(ctx, p.Path, p.Version)
+	real := cat.BehindLink(ctx, p.Path, p.Version)
 	if real == "" {
 		return nil
 	}
 	return []report.Gap{{
 		Kind: report.Skipped,
-		Text: fmt.Sprintf("%s is only a link, so the files behind it are not restored.", config.FolderName(p.Path)),
+		Text: fmt.Sprintf("%s is only a link, so what it leads to is not restored.", config.FolderName(p.Path)),
 		Hint: advice.Sayf("Repeat the command with %s instead.", config.FolderName(real)),
 	}}
 }
