@@ -97,6 +97,18 @@ func TestLinkStaysAnOmission(t *testing.T) {
 	}
 }
 
+func TestFileLinksOfWholeMachine(t *testing.T) {
+	f := config.Folder{Path: "/"}
+	search := machineWithFolder(t, f).searchOmissions(f)
+	for file, want := range map[string]bool{
+		"/home/anna/.git/annex/objects/passwords": true, "/mnt/disk/passwords": false, "/homes/passwords": false,
+	} {
+		if got := search.isOrdinaryFileLink("/home/anna/passwords", file); got != want {
+			t.Errorf("a link to %s: got %t", file, got)
+		}
+	}
+}
+
 // A backup has only the link, so the advice must lead to the content.
 func TestLinkedFileNeedsDecision(t *testing.T) {
 	home, other := t.TempDir(), t.TempDir()

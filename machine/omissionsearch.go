@@ -186,9 +186,8 @@ func (s *omissionSearch) linkedFolders(earlier []Omission) (all []Omission) {
 
 	for _, link := range slices.Sorted(maps.Keys(s.links)) {
 		data, isFile := s.destination(link, known[link])
-		isProgram := isFile && (filepath.Base(filepath.Dir(data)) == "bin" || entersProgramDir(link, data))
 		o := Omission{Kind: LinkedFolder, Path: link, DataDir: data, FolderToAdd: data}
-		if data == "" || isProgram || !s.holdsUserData(data) || s.machine.isResolved(s.folder, o) {
+		if data == "" || (isFile && s.isOrdinaryFileLink(link, data)) || !s.holdsUserData(data) || s.machine.isResolved(s.folder, o) {
 			continue
 		}
 
@@ -201,6 +200,15 @@ func (s *omissionSearch) linkedFolders(earlier []Omission) (all []Omission) {
 		}
 	}
 	return all
+}
+
+// isOrdinaryFileLink reports whether the paths alone show that a link to a file needs no decision.
+func (s *omissionSearch) isOrdinaryFileLink(link, file string) bool {
+	// A whole machine has thousands of links within one tree, such as /home, and checking each against the settings and the
+	// mounts is slow. As in any other folder, their files are backed up, excluded on purpose or on a share with its own question.
+	top, _, _ := strings.Cut(strings.TrimPrefix(link, "/"), "/")
+	staysInTree := s.folder.Path == "/" && isBelow("/"+top, file)
+	return staysInTree || filepath.Base(filepath.Dir(file)) == "bin" || entersProgramDir(link, file)
 }
 
 // folderToAdd returns the path that the user should add to the backups to include the symlinked directory o. This is
