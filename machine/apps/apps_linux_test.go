@@ -132,6 +132,7 @@ func TestMountsOfContainer(t *testing.T) {
 		{"Source": "DIR/link", "Destination": "/link", "RW": true},
 		{"Source": "DIR/fifo", "Destination": "/fifo", "RW": true},
 		{"Source": "/etc/localtime", "Destination": "/etc/localtime", "RW": true},
+		{"Source": "/usr/bin/env", "Destination": "/usr/bin/env", "RW": true},
 		{"Source": "DIR/gone", "Destination": "/gone", "RW": true},
 		{"Source": "/", "Destination": "/host", "RW": true}]}`, "DIR", dir)
 	var shop Container

@@ -48,6 +48,9 @@ func (c *Container) Project() (name, dir string) {
 // systemFolder matches host directories that containers mount but that hold no application data.
 var systemFolder = regexp.MustCompile(`^/((dev|etc|proc|run|sys)(/|$)|$)`)
 
+// systemFile matches the programs, libraries and time zones that containers borrow from the host, such as /usr/bin/docker.
+var systemFile = regexp.MustCompile(`^(/usr(/local)?)?/(s?bin|lib(32|64|exec)?|share/zoneinfo)/`)
+
 // Folders returns the folders and regular files of this machine that the container mounts for writing, except those of the
 // system, such as /etc. It includes mounts that this user may not examine, as Docker's named volumes are for all but root.
 func (c *Container) Folders() (all []string) {
@@ -70,6 +73,6 @@ func mayHoldData(source string) bool {
 		return false
 	}
 
-	// Many projects mount /etc/localtime, which is a link to a file in /usr.
-	return info.IsDir() || (info.Mode().IsRegular() && !systemFolder.MatchString(source))
+	// A file in /etc may be a link to another place, as /etc/localtime is.
+	return info.IsDir() || (info.Mode().IsRegular() && !systemFolder.MatchString(source) && !systemFile.MatchString(real))
 }
