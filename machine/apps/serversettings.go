@@ -30,8 +30,8 @@ func (s Server) settingsAppendix(trailer string) string {
 
 	var text strings.Builder
 	comment := func(name, content string) {
-		// psql ends a comment at a carriage return, too.
-		for line := range strings.FieldsFuncSeq(content, func(r rune) bool { return r == '\n' || r == '\r' }) {
+		// psql ends a comment at a carriage return, too, and MariaDB's client refuses a NUL unless it is in binary mode.
+		for line := range strings.FieldsFuncSeq(content, func(r rune) bool { return r == '\n' || r == '\r' || r == 0 }) {
 			// The templates' own comments would outweigh a small database, and hide that its dump has shrunk.
 			if trimmed := strings.TrimSpace(line); trimmed != "" && trimmed[0] != '#' {
 				fmt.Fprintf(&text, "-- %s: %s\n", name, line)

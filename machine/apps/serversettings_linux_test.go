@@ -57,6 +57,30 @@ func TestDumpHasServerSettings(t *testing.T) {
 	}
 }
 
+// No content of a configuration file may keep a dump from loading, whether coffer or the user starts the client.
+func TestMariaDBLoadsDumpWithSettings(t *testing.T) {
+	need.Nightly(t)
+	m, server := startMariaDB(t)
+	m.Write("server/db/odd.cnf", "a = 'open\nb = \"/* `\ndelimiter //\n\\q\nc = caf\xe9\\\nd\x00;\rdrop database shop;\n")
+	m.Sh(`mariadb -e "insert into shop.t values ('kept')"`)
+
+	var dump strings.Builder
+	testfiles.Must(t, ReadOutput(t.Context(), server.Dump(), func(out io.Reader) error {
+		_, err := io.Copy(&dump, out)
+		return err
+	}))
+	if !strings.Contains(dump.String(), "\n-- odd.cnf: drop database shop;\n") {
+		t.Fatal("the dump lacks the settings")
+	}
+
+	m.Write("dump.sql", dump.String())
+	m.Sh("mariadb <dump.sql && mariadb --comments <dump.sql && mariadb -e 'drop database shop'")
+	testfiles.Must(t, load(t, server, dump.String()))
+	if rows, err := server.query(t.Context(), "select * from shop.t;"); rows != "kept" || err != nil {
+		t.Errorf("after the load, the table has %q, %v", rows, err)
+	}
+}
+
 func TestMySQLSettingsAreAppended(t *testing.T) {
 	server := Server{Kind: kinds[2], Dir: t.TempDir()}
 	testfiles.Write(t, server.Dir, "ibdata1", "")
