@@ -79,7 +79,7 @@ func (d decoder) object(b []byte, name string) ([]byte, error) {
 		return nil, errors.New("header")
 	}
 	suite, flags, salt := b[9], b[11], b[40:72]
-	if flags&^16 > 7 || flags&4 != 0 && flags&2 == 0 || (flags&1 != 0) != (name != "") {
+	if flags&^(16|32) > 7 || flags&4 != 0 && flags&2 == 0 || (flags&1 != 0) != (name != "") {
 		return nil, errors.New("flags")
 	}
 	if !bytes.Equal(b[32:40], d.expand("coffer seal key id v1")[:8]) {

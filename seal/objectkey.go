@@ -20,6 +20,8 @@ type Options struct {
 	Footer bool
 	// Multipart is for an object of numbered parts. It implies Footer.
 	Multipart bool
+	// Fence makes the releases that cannot read format 3 of the S3 gateway refuse the object with [ErrVersion].
+	Fence bool
 	// Suite is the cipher. Zero means [DefaultSuite].
 	Suite Suite
 }
@@ -35,6 +37,9 @@ func (o Options) flags() byte {
 	}
 	if o.Multipart {
 		flags |= flagMultipart
+	}
+	if o.Fence {
+		flags |= flagFence3
 	}
 	return flags
 }

@@ -44,12 +44,19 @@ var ErrKey = errors.New("encrypted with another backup key")
 var ErrVersion = errors.New("the format needs a newer coffer")
 
 // Seal encrypts a small object in memory. If a name is given, [Keys.Open] needs the same name to decrypt the result.
-func (k *Keys) Seal(name string, plain []byte) []byte {
+func (k *Keys) Seal(name string, plain []byte) []byte { return k.seal(Options{Name: name}, plain) }
+
+// SealFenced is like [Keys.Seal], but sets [Options.Fence].
+func (k *Keys) SealFenced(name string, plain []byte) []byte {
+	return k.seal(Options{Name: name, Fence: true}, plain)
+}
+
+func (k *Keys) seal(o Options, plain []byte) []byte {
 	var sealed bytes.Buffer
 	sealed.Grow(int(SealedSize(int64(len(plain)))))
 
 	// Writing to a bytes.Buffer never fails.
-	w := must(NewWriter(&sealed, k, Options{Name: name}))
+	w := must(NewWriter(&sealed, k, o))
 	must(w.Write(plain))
 	must(w, w.Close())
 	return sealed.Bytes()
