@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"io"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -196,11 +194,7 @@ func TestDamageOfEveryKind(t *testing.T) {
 			wholes[s.name] = l.objects[s.name]
 			l.objects[s.name] = s.corruptions(wholes[s.name], l.objects[s.twin])[what]
 		}
-		g.stop()
-		if err := os.RemoveAll(filepath.Join(g.config.StateDir, "index")); err != nil {
-			t.Fatal(err)
-		}
-		g.start()
+		g.loseIndex()
 		for i := range all {
 			check(&all[i], what+", and no index")
 		}
@@ -235,11 +229,7 @@ func TestDamagedBucketSettings(t *testing.T) {
 	} {
 		name := row("plain")
 		l.objects[name] = storedObject{data: damage(l.objects[name].data)}
-		g.stop()
-		if err := os.RemoveAll(filepath.Join(g.config.StateDir, "index")); err != nil {
-			t.Fatal(err)
-		}
-		g.start()
+		g.loseIndex()
 
 		if got, err := all[0].get(t, g); err != nil || !bytes.Equal(got, all[0].want) {
 			t.Errorf("%s: %d bytes, %v", what, len(got), err)

@@ -4,13 +4,11 @@ import (
 	"bytes"
 	"fmt"
 	"net/http"
-	"os"
 	"testing"
 	"time"
 
 	"coffer/internal/serve"
 	"coffer/test/faulty"
-	"coffer/test/testfiles"
 	"coffer/test/testuser"
 )
 
@@ -20,12 +18,10 @@ func TestRequestsDuringRebuild(t *testing.T) {
 	for i := range objects {
 		w.must(testRequest{method: "PUT", path: fmt.Sprint("/bucket/", i), body: []byte("x")}, 200)
 	}
-	w.endpoint.stop()
-	testfiles.Must(t, os.RemoveAll(w.endpoint.config.StateDir))
+	w.loseIndex()
 	release := make(chan struct{})
 	faults.Reset()
 	faults.Add(faulty.Fault{Op: faulty.Get, Until: release})
-	w.endpoint.start()
 	w.endpoint.openWait = time.Millisecond
 
 	// The probe starts the rebuild, which asks for all objects at once.

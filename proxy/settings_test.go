@@ -4,18 +4,28 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
+
+	"coffer/test/testfiles"
+	"coffer/upstream"
 )
 
-// loseIndex restarts the gateway without its index.
-func (rc *rawClient) loseIndex() {
-	rc.t.Helper()
-	rc.endpoint.stop()
-	if err := os.RemoveAll(filepath.Join(rc.endpoint.config.StateDir, "index")); err != nil {
-		rc.t.Fatal(err)
-	}
-	rc.endpoint.start()
+// loseIndex restarts the gateway without its index and the replica, so that it has to open every file.
+func (e *testEndpoint) loseIndex() {
+	e.t.Helper()
+	e.stop()
+	testfiles.Must(e.t, os.RemoveAll(filepath.Join(e.config.StateDir, "index")))
+	testfiles.Must(e.t, e.config.Backend.List(e.t.Context(), "s3/", "", func(info upstream.Info) error {
+		if !strings.Contains(info.Name, "/index/") {
+			return nil
+		}
+		return e.config.Backend.Delete(e.t.Context(), info.Name)
+	}))
+	e.start()
 }
+
+func (rc *rawClient) loseIndex() { rc.endpoint.loseIndex() }
 
 // TestRebuildWithTruncatedObject: a truncated object does not prevent a rebuild of the index. It is damaged, not absent.
 func TestRebuildWithTruncatedObject(t *testing.T) {

@@ -132,6 +132,9 @@ def objects(url, expected):
     tags = {"TagSet": [{"Key": "a", "Value": "b"}]}
     client.put_object_tagging(Bucket="versions", Key="v", VersionId="null", Tagging=tags)
 
+    # A large object gets an attribute file instead.
+    client.put_object_tagging(Bucket="versions", Key="parts", Tagging=tags)
+
     for bucket, count in ("plain", 7), ("versions", 8):
         os.makedirs(f"{expected}/{bucket}")
         versions = client.list_object_versions(Bucket=bucket)["Versions"]

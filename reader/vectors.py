@@ -242,6 +242,26 @@ def check_endpoint(file):
         if is_current:
             current[version.key.decode()] = keys.open(target.get(version.file)[0])[0].decode()
     equal(current, vectors["current"])
+    return target, keys
+
+
+def check_endpoint_additions(target, keys):
+    """Reads the attribute file and the replica of format 3. The reader needs neither, so this only checks the specification."""
+    [name] = target.find(r"(.*\.a[0-9a-f]{16})")
+    attributes = cbor2.loads(keys.open(target.get(name)[0], name)[0])
+    version = reader.read_version(target, keys, name[:-18])
+    equal((attributes[2], attributes[3], attributes[5]), (b"tagged", version.final_generation, {b"x-amz-tagging": b"c=d"}))
+
+    rows, tombstones = {}, {}
+    for name in target.find(r"(.*/index/.*)"):
+        plain = keys.open(target.get(name)[0], name)[0]
+
+        # A sequence is the content of an array of indefinite length.
+        for record in cbor2.loads(b"\x9f" + plain + b"\xff"):
+            if 4 in record:
+                rows[record[2]] = max(record[4][1], record[4][12])
+            tombstones[record[2]] = max(record.get(6, 0), tombstones.get(record[2], 0))
+    equal({key for key in rows if rows[key] > tombstones[key]}, {b"lost", b"parts", b"plain", b"tagged"})
 
 
 def parity_record(span):
@@ -299,6 +319,7 @@ def main():
     check_parity()
     check_versions()
     check_endpoint("vectors2.json")
+    check_endpoint_additions(*check_endpoint("vectors3.json"))
 
     if reader.problems:
         sys.exit(1)

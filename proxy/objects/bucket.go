@@ -99,6 +99,7 @@ func (s *Store) SetBucketTags(ctx context.Context, name, tags string) error {
 // hold the bucket's lock.
 func (s *Store) putBucket(ctx context.Context, loc location, b *index.Bucket) (err error) {
 	previous := b.Generation
+	b.Format = index.BucketFormat
 	b.Generation, err = s.index.NextGeneration()
 	if err != nil {
 		return err
@@ -109,19 +110,40 @@ func (s *Store) putBucket(ctx context.Context, loc location, b *index.Bucket) (e
 	}
 
 	name := loc.file(b.Generation)
-	sealed := s.keys.Seal(name, plain)
+	sealed := s.keys.SealFenced(name, plain)
 	send := func(ctx context.Context) error {
 		_, err := s.backend.Put(ctx, name, bytes.NewReader(sealed), int64(len(sealed)), upstream.PutOptions{})
 		return err
 	}
 	updateIndex := func(c *index.Batch) { c.PutBucket(loc.bucket, b) }
-	if err := s.write(ctx, loc, b.Generation, send, updateIndex); err != nil {
+	if err := s.write(ctx, loc.intent(b.Generation), send, updateIndex); err != nil {
 		return err
 	}
 
 	// The write succeeded, so leave a failed deletion for Maintain to retry.
 	if previous != 0 {
 		_ = s.deleteFiles(ctx, loc, []uint64{previous})
+	}
+	return nil
+}
+
+// upgradeBuckets rewrites the settings of format 2, so that older releases stop even if the claim is lost. It waits for a complete
+// comparison, because it would otherwise overwrite newer settings that the index lacks.
+func (s *Store) upgradeBuckets(ctx context.Context) error {
+	buckets, err := s.allBuckets()
+	if err != nil || !s.compared.Load() {
+		return err
+	}
+	for name := range buckets {
+		err := s.withBucket(ctx, name, func(loc location, b *index.Bucket) error {
+			if b == nil || b.Format >= index.BucketFormat {
+				return nil
+			}
+			return s.putBucket(ctx, loc, b)
+		})
+		if err != nil {
+			return fmt.Errorf("upgrading the settings of bucket %q: %w", name, err)
+		}
 	}
 	return nil
 }
@@ -135,8 +157,9 @@ func (s *Store) readBucket(ctx context.Context, name string) (b *index.Bucket, e
 	return b, err
 }
 
-func (s *Store) readBucketOnce(ctx context.Context, name string) (*index.Bucket, error) {
-	body, _, err := s.backend.Get(ctx, name, 0, maxSettings)
+// readSealed returns the plaintext of a file of at most limit bytes that is bound to its name.
+func (s *Store) readSealed(ctx context.Context, name string, limit int64) ([]byte, error) {
+	body, _, err := s.backend.Get(ctx, name, 0, limit)
 	if err != nil {
 		return nil, err
 	}
@@ -145,8 +168,11 @@ func (s *Store) readBucketOnce(ctx context.Context, name string) (*index.Bucket,
 	if err != nil {
 		return nil, err
 	}
+	return s.keys.Open(name, sealed)
+}
 
-	plain, err := s.keys.Open(name, sealed)
+func (s *Store) readBucketOnce(ctx context.Context, name string) (*index.Bucket, error) {
+	plain, err := s.readSealed(ctx, name, maxSettings)
 	if err != nil {
 		return nil, err
 	}
@@ -214,7 +240,7 @@ func (s *Store) removeBucket(ctx context.Context, loc location, b *index.Bucket)
 		c.DropBucket(loc.bucket)
 		s.addOwnTombstone(c, loc)
 	}
-	return s.write(ctx, loc, noNewFile, remove, updateIndex)
+	return s.write(ctx, loc.intent(noNewFile), remove, updateIndex)
 }
 
 // List returns a page of the objects in a bucket.

@@ -54,7 +54,16 @@ func (s Subset) has(name string) bool {
 // also verifies the content of the selected object versions. Afterwards, [Store.Lost] reports missing or damaged
 // versions, and [Store.Foreign] reports unrecognized files.
 func (s *Store) Compare(ctx context.Context, subset Subset) error {
-	return s.compare(ctx, reconcileOptions{verify: subset}, new(Rebuild))
+	if err := s.compare(ctx, reconcileOptions{verify: subset}, new(Rebuild)); err != nil {
+		return err
+	}
+
+	// The comparison may have found that failed deletions took effect, which the next gateway must not take for losses. The
+	// result is valid even if the target refuses writes.
+	if err := s.storeDelta(ctx); err != nil {
+		s.log.Warn("the target lacks the last changes of the index", zap.Error(err))
+	}
+	return nil
 }
 
 // comparison holds the state of one run of [Store.compare].
@@ -64,14 +73,22 @@ type comparison struct {
 	progress *Rebuild
 	seed     maphash.Seed
 
-	// unlisted holds the indexed versions that have not appeared in the listing yet, keyed by a hash of file name and
-	// fingerprint. The value is true if a matching entry can be accepted without fetching the file.
-	unlisted map[uint64]bool
+	// unlisted holds the files of the index that have not appeared in the listing yet, keyed by a hash of file name and
+	// fingerprint. The value is the file's size, or needsRequest.
+	unlisted map[uint64]int64
+
+	// fingerprints holds the fingerprints that rows lack so far, keyed like unlisted.
+	fingerprints map[uint64]uint64
+
+	attributeFiles []string // the listed ones that must be read
 
 	mu           sync.Mutex // guards the fields below while the listing is reconciled
 	buckets      map[string]*listedBucket
 	unidentified map[string][]listedFile // by the hash of their key
 }
+
+// needsRequest marks a file in [comparison.unlisted] that must be fetched even if it has not changed.
+const needsRequest = -1
 
 // listedFile is a file whose location may not be known yet.
 type listedFile struct {
@@ -99,33 +116,39 @@ func (s *Store) compare(ctx context.Context, opts reconcileOptions, progress *Re
 
 	c := &comparison{
 		Store: s, opts: opts, progress: progress, seed: maphash.MakeSeed(),
-		unlisted: make(map[uint64]bool), buckets: make(map[string]*listedBucket),
-		unidentified: make(map[string][]listedFile),
+		unlisted: make(map[uint64]int64), fingerprints: make(map[uint64]uint64),
+		buckets: make(map[string]*listedBucket), unidentified: make(map[string][]listedFile),
 	}
 	if err := c.run(ctx); err != nil {
 		return fmt.Errorf("comparing the gateway's index with the storage: %w", err)
 	}
 
 	slices.Sort(foreign)
+	foreign = slices.Compact(foreign)
 	s.foreign.Store(&foreign)
 
 	// An eventually consistent listing may omit files written before the store was opened until MaxBackendLag has passed.
 	if !s.backend.EventuallyConsistent() || start.Sub(s.opened) >= MaxBackendLag {
 		s.compared.Store(true)
 	}
+	if s.compared.Load() && len(foreign) == 0 {
+		s.replica.allowExpiry(start)
+	}
 	s.log.Info("index compared with the storage", zap.Duration("took", time.Since(start)))
 	return nil
 }
 
-// run updates the index to match the backend. It first checks the files that the backend lists, including damaged ones.
-// It then looks for indexed files that were not listed. Finally, it repairs the bucket settings.
+// run updates the index to match the backend. It merges the replica, and checks the files that the backend lists, including
+// damaged ones. It then looks for indexed files that were not listed, applies attribute files, and repairs the bucket settings.
 func (c *comparison) run(ctx context.Context) error {
+	if err := c.surveyReplica(ctx); err != nil {
+		return err
+	}
+
 	// At first, all versions count as unlisted. reconcileListing removes those that it finds.
 	err := c.eachVersion(func(loc location, o *index.Object) error {
-		name := loc.file(o.FileGeneration)
-		c.index.ObserveGeneration(max(o.Generation, o.FileGeneration))
-		needsRequest := o.Lost || c.opts.verify.has(name)
-		c.unlisted[c.hash(name, o.Fingerprint)] = !needsRequest
+		c.index.ObserveGeneration(max(o.LastWrite(), o.AttributeGeneration))
+		c.expect(loc, o)
 		return ctx.Err()
 	})
 	if err != nil {
@@ -141,16 +164,43 @@ func (c *comparison) run(ctx context.Context) error {
 	if err := c.reconcileUnlisted(ctx); err != nil {
 		return err
 	}
+	if err := c.reconcileAttributeFiles(ctx); err != nil {
+		return err
+	}
 	if err := c.repairBuckets(ctx); err != nil {
 		return err
 	}
 	return c.index.MarkComplete()
 }
 
-// hash returns a map key for a file in its current state. The fingerprint holds the file's ETag, size and time, so
-// modifying the file changes the key.
-func (c *comparison) hash(name, fingerprint string) uint64 {
-	return maphash.Comparable(c.seed, [2]string{name, fingerprint})
+// expect adds the files of the version o to c.unlisted.
+func (c *comparison) expect(loc location, o *index.Object) {
+	name := loc.file(o.FileGeneration)
+	if o.Lost || c.opts.verify.has(name) {
+		c.unlisted[c.hash(name, o.Fingerprint)] = needsRequest
+		return
+	}
+	c.unlisted[c.hash(name, o.Fingerprint)] = o.SealedSize
+	if f, ok := attributeFileOf(o); ok {
+		c.unlisted[c.hash(loc.attributeFile(f), 0)] = 0
+	}
+}
+
+// hash returns a map key for a file in its current state, which changes when the file is modified.
+func (c *comparison) hash(name string, fingerprint uint64) uint64 {
+	return maphash.String(c.seed, name) ^ fingerprint
+}
+
+// fingerprintOf returns a nonzero digest of the ETag, size and time in a listing.
+func fingerprintOf(info upstream.Info) uint64 {
+	sum := sha256.Sum256(fmt.Append(nil, info.ETag, info.Size, info.ModTime.UnixNano()))
+	return binary.BigEndian.Uint64(sum[:]) | 1
+}
+
+// hasSize reports whether a listing shows a file of the given size. A listing without ETags may add the size of the metadata.
+func hasSize(info upstream.Info, size int64) bool {
+	const maxOverhead = 2 * upstream.MaxMeta
+	return info.Size == size || (info.ETag == "" && info.Size > size && info.Size <= size+maxOverhead)
 }
 
 // bucket returns the comparison's record of a bucket, creating it if necessary.
@@ -218,14 +268,39 @@ func (c *comparison) reconcileListing(ctx context.Context) error {
 	})
 }
 
-// markListed records that a file has appeared in the backend's listing. It reports whether the file must be fetched
-// because it is new, changed or due for verification.
+// markListed records that a file has appeared in the backend's listing. It reports whether the file must be identified
+// because it is new, changed or due for verification. Attribute files and the replica are left to other steps.
 func (c *comparison) markListed(info upstream.Info) (f listedFile, changed bool) {
-	fingerprint := fmt.Sprint(info.ETag, info.Size, info.ModTime.UnixNano())
-	h := c.hash(info.Name, fingerprint)
-	verified := c.unlisted[h]
-	delete(c.unlisted, h)
-	return listedFile{name: info.Name, size: info.Size, fingerprint: fingerprint}, !verified
+	if _, ok := c.parseReplicaName(info.Name); ok {
+		return f, false
+	}
+	withoutFingerprint := c.hash(info.Name, 0)
+	if _, _, ok := c.splitAttributeName(info.Name); ok {
+		if _, expected := c.unlisted[withoutFingerprint]; !expected {
+			c.attributeFiles = append(c.attributeFiles, info.Name)
+		}
+		return f, false
+	}
+
+	f = listedFile{name: info.Name, size: info.Size, fingerprint: fingerprintOf(info)}
+	h := c.hash(info.Name, f.fingerprint)
+	if size, expected := c.unlisted[h]; expected {
+		delete(c.unlisted, h)
+		return f, size == needsRequest
+	}
+
+	// A file that has never been listed is accepted by its name, which is never reused, and by its size.
+	size, expected := c.unlisted[withoutFingerprint]
+	if !expected || size == needsRequest || !hasSize(info, size) {
+		return f, true
+	}
+	delete(c.unlisted, withoutFingerprint)
+
+	// Clients are waiting for a takeover, so it leaves the fingerprints to the next comparison.
+	if !c.opts.takeover {
+		c.fingerprints[withoutFingerprint] = f.fingerprint
+	}
+	return f, false
 }
 
 // reconcileGroup updates the index from the backend files of a single object version. The file names must differ
@@ -282,20 +357,36 @@ func (c *comparison) addSettings(bucket string, files []file) {
 }
 
 // reconcileUnlisted asks the backend directly for each indexed version that the listing omitted, since an eventually
-// consistent listing can omit files that exist. While scanning the index, it also notes which buckets have
-// versioned objects.
+// consistent listing can omit files that exist. While scanning the index, it also records new fingerprints, and notes
+// which buckets have versioned objects.
 func (c *comparison) reconcileUnlisted(ctx context.Context) error {
 	return c.inParallel(ctx, func(start func(task) error) error {
 		return c.eachVersion(func(loc location, o *index.Object) error {
 			b := c.bucket(loc.bucket)
 			b.hasVersions = b.hasVersions || loc.version != ""
-			if _, unlisted := c.unlisted[c.hash(loc.file(o.FileGeneration), o.Fingerprint)]; !unlisted {
+			h := c.hash(loc.file(o.FileGeneration), o.Fingerprint)
+			if fingerprint := c.fingerprints[h]; fingerprint != 0 {
+				return start(func(ctx context.Context) error { return c.recordFingerprint(ctx, loc, o, fingerprint) })
+			}
+			if _, unlisted := c.unlisted[h]; !unlisted {
 				return nil
 			}
 			return start(func(ctx context.Context) error {
 				return c.withKey(ctx, loc, func() error { return c.reconcile(ctx, loc, nil, c.opts) })
 			})
 		})
+	})
+}
+
+// recordFingerprint stores the first fingerprint of the file of o, unless the row has changed meanwhile.
+func (c *comparison) recordFingerprint(ctx context.Context, loc location, o *index.Object, fingerprint uint64) error {
+	return c.withKey(ctx, loc, func() error {
+		row, err := c.unchangedRow(&Version{Object: o, loc: loc})
+		if err != nil || row == nil || row.Lost {
+			return err
+		}
+		const lost = false
+		return c.setLost(ctx, loc, row, lost, fingerprint)
 	})
 }
 
@@ -452,7 +543,7 @@ func (s *Store) GiveUp(ctx context.Context) error {
 		}
 	}
 	s.foreign.Store(nil)
-	return nil
+	return s.storeDeletions(ctx)
 }
 
 // deleteForeign deletes a file that [Store.Compare] could not assign to any object, unless a write has since used its
@@ -497,11 +588,10 @@ func (s *Store) giveUp(ctx context.Context, loc location) error {
 	}
 
 	// The marker gets a new file but keeps its Generation, and thus its position among the key's versions.
-	o := *old
-	o.Lost = false
-	o.FileGeneration, err = s.index.NextGeneration()
+	generation, err := s.index.NextGeneration()
 	if err != nil {
 		return err
 	}
-	return s.writeVersion(ctx, loc, old, &o, nil, func(ctx context.Context) error { return s.sendMarker(ctx, loc, &o) })
+	o := old.InNewFile(generation)
+	return s.writeVersion(ctx, loc, old, o, nil, func(ctx context.Context) error { return s.sendMarker(ctx, loc, o) })
 }

@@ -153,9 +153,9 @@ func TestDeletedStaysDeleted(t *testing.T) {
 	}
 }
 
-// An older index imports what was written since. It also imports deletions if another epoch came in between.
+// An older index imports what was written and deleted since, whether or not it knows that another epoch came in between.
 func TestOlderIndex(t *testing.T) {
-	for first, want := range map[uint64]string{1: "again changed deleted new, lost: deleted", 3: "again changed new, lost:"} {
+	for _, first := range []uint64{1, 3} {
 		newer := t.TempDir() // first, so that it is removed after the store is closed
 		s := newStore(t)
 		older := s.config.Dir
@@ -175,7 +175,7 @@ func TestOlderIndex(t *testing.T) {
 		if first == 1 {
 			s.Maintain(t.Context())
 		}
-		s.expect(fmt.Sprint("first epoch ", first), want)
+		s.expect(fmt.Sprint("first epoch ", first), "again changed new, lost:")
 		if _, err := s.Bucket("second"); err != nil || string(s.get("changed")) != "new" {
 			t.Errorf("first epoch %d: a change is missing: %v", first, err)
 		}
@@ -283,7 +283,7 @@ func TestBadSector(t *testing.T) {
 	}
 	s.expect("without the disk", "bad missing undamaged, lost:")
 	disk.bad = bad
-	s.must(errors.Join(s.backend.Delete(ctx, missing), s.Compare(ctx, nil)))
+	s.must(errors.Join(s.backend.Delete(ctx, missing), s.Compare(ctx, All)))
 	s.expect("with a bad sector", "bad missing undamaged, lost: bad missing")
 	s.reopen(true)
 	if foreign := s.Foreign(); len(foreign) != 1 || foreign[0] != bad {

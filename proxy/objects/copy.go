@@ -30,6 +30,9 @@ func (s *Store) Copy(
 	defer unlock()
 
 	// The source may have changed before it was locked.
+	if err := s.resolve(ctx, src.loc); err != nil {
+		return nil, err
+	}
 	source, err := s.index.Version(src.loc.bucket, src.loc.key, src.Object.VersionID())
 	if err != nil {
 		return nil, err
@@ -41,6 +44,12 @@ func (s *Store) Copy(
 		return nil, err
 	}
 	src.Object = source
+
+	if src.loc == loc {
+		if o, done, err := s.copyInPlace(ctx, w, src); done || err != nil {
+			return o, err
+		}
+	}
 
 	o := w.copyOf(source)
 	parts, err := s.index.Parts(src.loc.bucket, src.loc.key, source)
@@ -60,6 +69,27 @@ func (s *Store) Copy(
 	return o, s.replaceLocked(ctx, w, loc, o, parts, func(ctx context.Context) error {
 		return s.copyFile(ctx, src, loc, o)
 	})
+}
+
+// copyInPlace carries out the copy of a null version onto itself by storing an attribute file, which is how clients change
+// metadata. It does nothing and returns false if the copy needs a new file. The caller must hold the key's lock.
+func (s *Store) copyInPlace(ctx context.Context, w *Write, src *Version) (o *index.Object, done bool, err error) {
+	bucket, err := s.index.Bucket(w.Bucket)
+	if err != nil {
+		return nil, false, err
+	}
+	newest, err := s.checkWrite(w)
+	if err != nil {
+		return nil, false, err
+	}
+
+	// Only a new file can move the version ahead of others.
+	keepsPlace := newest.Same(src.Object) && bucket.Versioning != "Enabled"
+	if !keepsPlace || newest.Lost || !s.usesAttributeFile(bucket, newest) {
+		return nil, false, nil
+	}
+	o, err = s.putAttributes(ctx, src.loc, newest, w.copyOf(newest).Attributes())
+	return o, true, err
 }
 
 // copyOf returns the description of a new version with the attributes of w and the content of source.

@@ -35,7 +35,15 @@ func (s *Store) Delete(ctx context.Context, d DeleteRequest) (DeleteResult, erro
 	if err != nil {
 		return DeleteResult{}, err
 	}
+	result, err := s.deleteInBucket(ctx, d, bucket)
+	if err != nil || d.createsMarker(bucket) {
+		return result, err
+	}
+	return result, s.storeDeletions(ctx)
+}
 
+// deleteInBucket is like [Store.Delete], but does not update the replica.
+func (s *Store) deleteInBucket(ctx context.Context, d DeleteRequest, bucket *index.Bucket) (DeleteResult, error) {
 	// Check must see the result of earlier writes.
 	if d.Check != nil {
 		if err := s.resolveKey(ctx, d.Bucket, d.Key); err != nil {

@@ -24,11 +24,6 @@ type deletion struct {
 	err   error
 }
 
-// intent returns the record of d in the write-ahead log.
-func (d *deletion) intent() index.Intent {
-	return index.Intent{Name: d.loc.Name(), FileGeneration: noNewFile}
-}
-
 // result describes d to a client that has asked for the version id.
 func (d *deletion) result(id string) DeleteResult {
 	return DeleteResult{Version: id, DeleteMarker: d.row != nil && d.row.DeleteMarker}
@@ -61,6 +56,9 @@ func (s *Store) DeleteMany(ctx context.Context, requests []DeleteRequest) ([]Del
 	_ = single.Wait() // the errors are in failures
 
 	err := s.deleteBatch(ctx, slices.Collect(maps.Values(batch)))
+	if err == nil && len(batch) > 0 {
+		err = s.storeDeletions(ctx)
+	}
 	for i, d := range batched {
 		results[i], failures[i] = d.result(requests[i].ID), cmp.Or(d.err, err)
 	}
@@ -156,7 +154,7 @@ func (s *Store) removeFiles(ctx context.Context, batch []*deletion) error {
 	}
 	var intents []index.Intent
 	for _, d := range batch {
-		intents = append(intents, d.intent())
+		intents = append(intents, d.loc.intent(noNewFile))
 	}
 	if err := s.index.LogIntent(intents...); err != nil {
 		return err
@@ -165,6 +163,13 @@ func (s *Store) removeFiles(ctx context.Context, batch []*deletion) error {
 	// The current files go last, so that an interruption cannot leave an older file looking current.
 	s.removeGroup(ctx, batch, func(files []uint64) []uint64 { return files[:len(files)-1] })
 	s.removeGroup(ctx, batch, func(files []uint64) []uint64 { return files[len(files)-1:] })
+	var attributeFiles []string
+	for _, d := range batch {
+		if d.err == nil {
+			attributeFiles = append(attributeFiles, attributeNames(d.loc, d.row)...)
+		}
+	}
+	s.deleteAttributeFiles(ctx, attributeFiles)
 
 	// If another gateway has taken over meanwhile, its index may still have these versions.
 	epochErr := s.CheckEpoch(ctx)
@@ -174,7 +179,7 @@ func (s *Store) removeFiles(ctx context.Context, batch []*deletion) error {
 			s.strays.add(d.loc, d.files...)
 		}
 		if d.err = cmp.Or(d.err, epochErr); d.err != nil {
-			failed = append(failed, d.intent())
+			failed = append(failed, d.loc.intent(noNewFile))
 		}
 	}
 	s.resolveFailed(ctx, failed...)

@@ -102,6 +102,19 @@ func (s *Store) CheckEpoch(ctx context.Context) error {
 // [Store.CheckEpoch], it succeeds on a backend that is full or read-only.
 func (s *Store) CheckCurrent(ctx context.Context) error { return s.epoch.confirm(ctx, toRead) }
 
+// observe makes later writes outrank a generation that was found in the backend. It first confirms the claim, because a gateway
+// that has been replaced must not learn its successor's generations, or its tombstones would cover the successor's writes.
+func (s *Store) observe(ctx context.Context, generation uint64) error {
+	if generation <= s.index.LastGeneration() {
+		return nil
+	}
+	if err := s.CheckCurrent(ctx); err != nil {
+		return err
+	}
+	s.index.ObserveGeneration(generation)
+	return nil
+}
+
 // confirm returns the result of a check that started at most g.interval before the call.
 func (g *epochGuard) confirm(ctx context.Context, a access) error {
 	if g.fetch == nil {

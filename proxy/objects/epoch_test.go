@@ -214,3 +214,31 @@ func TestOldCheckConfirmsNothing(t *testing.T) {
 		}
 	})
 }
+
+// A gateway that has been replaced does not notice that while it is paused. Whatever it reads and deletes afterwards must not
+// cover its successor's writes when it takes the objects back.
+func TestReplacedGatewayIgnoresSuccessor(t *testing.T) {
+	dir := t.TempDir()
+	old, ctx := newReplicatedStore(t, ""), t.Context()
+	next := &testStore{t: t, config: old.config}
+	next.config.Dir = dir
+	next.config.Epoch = func(context.Context) (uint64, uint64, error) { return 2, 2, nil }
+	next.open()
+	next.must(errors.Join(next.put("key", []byte("new")), next.Close()))
+
+	// The predecessor cannot open the object, so it sees only the replica.
+	old.epoch.fetch = func(context.Context) (uint64, uint64, error) { return 0, 0, ErrEpochEnded }
+	old.epoch.confirmed[toRead].Store(0)
+	old.epoch.confirmed[toWrite].Store(0)
+	old.faults.Add(faulty.Fault{Op: faulty.Head, Err: upstream.ErrUnavailable})
+	old.Maintain(ctx)
+	old.faults.Reset()
+	if _, err := old.Delete(ctx, DeleteRequest{Bucket: "bucket", Key: "key"}); !errors.Is(err, ErrEpochEnded) {
+		t.Errorf("the predecessor's deletion returns %v", err)
+	}
+
+	old.openInEpoch(old.config.Dir, 3, 3)
+	if got := old.get("key"); string(got) != "new" {
+		t.Errorf("the successor's object is %q", got)
+	}
+}

@@ -20,7 +20,7 @@ const MaxBackendLag = time.Hour
 type file struct {
 	generation  uint64 // in its name
 	size        int64  // in a listing; 0 if unknown
-	fingerprint string // see [index.Object.Fingerprint]; "" outside of a comparison
+	fingerprint uint64 // see [index.Object.Fingerprint]; 0 outside of a comparison
 
 	fetched *fetchedFile // set if [Store.identify] has already asked for the file
 }
@@ -140,13 +140,13 @@ func (s *Store) finishStrays(ctx context.Context, loc location) error {
 // write seems to fail but reaches the backend after the deletion. Files whose write started after the deletion are
 // kept.
 func (s *Store) reconcileDeleted(ctx context.Context, loc location, files []file) error {
-	deletedUpTo, err := s.index.Tombstone(loc.Name())
+	tombstone, err := s.index.Tombstone(loc.Name())
 	if err != nil {
 		return err
 	}
 
 	// Keep only the files that the deletion covers. The others were written after it.
-	covered := slices.DeleteFunc(slices.Clone(files), func(f file) bool { return f.generation > deletedUpTo })
+	covered := slices.DeleteFunc(slices.Clone(files), func(f file) bool { return f.generation > tombstone.Generation })
 	if len(covered) == 0 {
 		return nil
 	}

@@ -115,3 +115,24 @@ func TestNewerFormatIsNotDeleted(t *testing.T) {
 		}
 	}
 }
+
+// The vectors of format 3 must stay readable, both with the replica and from the objects' files alone.
+func TestFormatThreeVectors(t *testing.T) {
+	s := newStore(t)
+	var current map[string]string
+	s.config.Keys, current = testvector.Endpoint(t, "../testdata/vectors3.json", s.faults)
+	s.reopen(false)
+
+	for _, want := range []string{"lost parts plain tagged, lost: lost", "parts plain tagged, lost:"} {
+		s.expect("the listing", want)
+		for key, want := range current {
+			if got := s.get(key); string(got) != want {
+				t.Errorf("%s contains %q, want %q", key, got, want)
+			}
+		}
+		if got := s.find("tagged").Object.Headers["x-amz-tagging"]; got != "c=d" || len(s.Foreign()) > 0 {
+			t.Errorf("the tags are %q, and %q are foreign", got, s.Foreign())
+		}
+		s.reopen(true)
+	}
+}

@@ -103,12 +103,14 @@ func (b *delayingBackend) List(ctx context.Context, prefix, after string, fn fun
 	})
 }
 
-// expectFiles compares the number of files in the backend, including hidden ones.
+// expectFiles compares the number of files in the backend, including hidden ones but not those of the replica.
 func (s *testStore) expectFiles(what string, want int) {
 	s.t.Helper()
 	var names []string
 	s.must(s.faults.List(s.t.Context(), s.prefix(), "", func(info upstream.Info) error {
-		names = append(names, info.Name)
+		if _, isReplica := s.parseReplicaName(info.Name); !isReplica {
+			names = append(names, info.Name)
+		}
 		return nil
 	}))
 	if len(names) != want {

@@ -79,6 +79,10 @@ func (s *Store) CopyTo(ctx context.Context, dst *Store, progress func(Progress))
 		return fmt.Errorf("verifying the copy: %w", err)
 	}
 
+	if err := errors.Join(dst.compactReplica(ctx), dst.storeDelta(ctx)); err != nil {
+		return err
+	}
+
 	// The index of dst has seen all writes, so it needs no listing to be complete.
 	return dst.index.SetTakeover(time.Time{})
 }
@@ -168,6 +172,7 @@ func (s *Store) copyBuckets(ctx context.Context, dst *Store) error {
 			b.Generation = 0
 			if old != nil {
 				b.Generation = old.Generation
+				b.Format = old.Format
 			}
 			if old != nil && b == *old {
 				return nil
@@ -211,14 +216,14 @@ func (s *Store) copyDeletions(ctx context.Context, dst *Store) error {
 	}
 
 	// Copy the tombstones, except for names that are in use again.
-	return s.index.EachTombstone(func(n index.Name) error {
+	return s.index.EachTombstone(func(n index.Name, t index.Tombstone) error {
 		if exists, err := dst.exists(n); err != nil || exists {
 			return err
 		}
 
 		// The next write of dst makes the change durable.
 		c := dst.index.NewBatch()
-		c.PutTombstone(n, dst.index.LastGeneration())
+		c.PutTombstone(n, index.Tombstone{Generation: dst.index.LastGeneration(), Time: t.Time})
 		return c.CommitNoSync()
 	})
 }
@@ -265,14 +270,12 @@ func (s *Store) copyVersion(ctx context.Context, dst *Store, v *Version) error {
 		return s.classifyReadError(ctx, v, err)
 	}
 
-	// The copy keeps its Generation, but gets a new file. Fingerprint and Deleting describe the old file.
-	o := *v.Object
-	o.Fingerprint = ""
-	o.Deleting = false
-	o.FileGeneration, err = dst.index.NextGeneration()
+	// The new file has the current attributes, so it needs no attribute file.
+	generation, err := dst.index.NextGeneration()
 	if err != nil {
 		return err
 	}
+	o := v.Object.InNewFile(generation)
 	content, err := s.Open(ctx, v, 0, o.Size)
 	if err != nil {
 		return s.classifyReadError(ctx, v, err)
@@ -286,8 +289,8 @@ func (s *Store) copyVersion(ctx context.Context, dst *Store, v *Version) error {
 		if err != nil {
 			return err
 		}
-		send := func(ctx context.Context) error { return dst.sendCopy(ctx, loc, &o, parts, source) }
-		return dst.writeVersion(ctx, loc, old, &o, parts, send)
+		send := func(ctx context.Context) error { return dst.sendCopy(ctx, loc, o, parts, source) }
+		return dst.writeVersion(ctx, loc, old, o, parts, send)
 	})
 	if source.err != nil {
 		return s.classifyReadError(ctx, v, source.err)

@@ -33,7 +33,7 @@ func TestFailedSweepDoesNotRepeatComparison(t *testing.T) {
 	}
 }
 
-// streamRecorder is a backend that records the size hint of the last stream.
+// streamRecorder is a backend that records the largest size hint of a stream.
 type streamRecorder struct {
 	upstream.ObjectBackend
 	hint int64
@@ -43,7 +43,7 @@ func (b *streamRecorder) Put(
 	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
 ) (upstream.Info, error) {
 	if size < 0 {
-		b.hint = o.SizeHint
+		b.hint = max(b.hint, o.SizeHint)
 	}
 	return b.ObjectBackend.Put(ctx, name, body, size, o)
 }

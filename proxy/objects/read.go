@@ -56,10 +56,23 @@ func (s *Store) Find(ctx context.Context, bucket, key, id string) (*Version, err
 // lookup returns the object version with the given ID, or the newest version if id is "". It returns nil if there is
 // no such version.
 func (s *Store) lookup(bucket, key, id string) (*index.Object, error) {
-	if id == "" {
-		return s.index.Newest(bucket, key)
+	if id != "" {
+		return s.index.Version(bucket, key, id)
 	}
-	return s.index.Version(bucket, key, id)
+	newest, err := s.index.Newest(bucket, key)
+	if err != nil {
+		return nil, err
+	}
+	return newest, refuseDoubtfulMarker(newest)
+}
+
+// refuseDoubtfulMarker returns an error if newest, which may be nil, is a lost delete marker that only the replica knows. A client
+// may have removed that marker, so the gateway must not claim that the object does not exist.
+func refuseDoubtfulMarker(newest *index.Object) error {
+	if newest != nil && newest.DeleteMarker && newest.Lost && newest.Imported {
+		return fmt.Errorf("the delete marker of the object is lost: %w", seal.ErrCorrupt)
+	}
+	return nil
 }
 
 // Parts returns the parts of a multipart object. For other objects, it returns nil.
@@ -140,7 +153,7 @@ func (s *Store) recheckLocked(ctx context.Context, v *Version, readErr error) (a
 	if indexed == nil {
 		return true, nil
 	}
-	const lost, noFingerprint = true, ""
+	const lost, noFingerprint = true, 0
 	return false, errors.Join(readErr, s.setLost(ctx, v.loc, indexed, lost, noFingerprint))
 }
 

@@ -23,17 +23,22 @@ type reconcileOptions struct {
 	triedToDelete bool // this gateway has tried to delete the object
 	takeover      bool // another gateway may have written or deleted it
 
+	// unvouched holds the versions that the index had before the takeover, and for which the replica has no row. The other
+	// gateway may have deleted them so long ago that their tombstones have expired.
+	unvouched *nameSet
+
 	verify    Subset            // the versions whose content is verified, too
 	onForeign func(name string) // gets the files that belong to no version; may be nil
 }
 
 // survey is what [Store.adopt] has found out about the files of a location.
 type survey struct {
-	indexed     *index.Object // the version in the index; nil if there is none
-	inspected   bool          // the metadata of the indexed version was just read from its file
-	deletedUpTo uint64        // see [index.Index.Tombstone]
-	outdated    []uint64      // files that were replaced or deleted
-	unreadable  []file        // files that cannot be decrypted, except that of the indexed version
+	indexed    *index.Object // the version in the index; nil if there is none
+	inspected  bool          // the metadata of the indexed version was just read from its file
+	tombstone  index.Tombstone
+	outdated   []uint64        // files that were replaced or deleted
+	hidden     []*index.Object // files that only an imported tombstone covers
+	unreadable []file          // files that cannot be decrypted, except that of the indexed version
 }
 
 // reconcile updates the index entry of one object version to match the backend. It examines the file that the entry
@@ -43,6 +48,7 @@ type survey struct {
 //   - A version without a file is dropped only if a gateway may have deleted it.
 //   - Any other version whose file is missing or damaged stays in the index, marked as lost.
 //   - Older files are deleted, unless the version is lost.
+//   - What comes from the replica never causes a deletion. A file under an imported tombstone is reported instead.
 //
 // The caller must hold the lock of the key or bucket.
 func (s *Store) reconcile(ctx context.Context, loc location, files []file, opts reconcileOptions) error {
@@ -55,6 +61,10 @@ func (s *Store) reconcile(ctx context.Context, loc location, files []file, opts 
 	if err != nil {
 		return err
 	}
+	s.reportHidden(loc, &found, opts)
+
+	// If adopt could not open the file of an imported row, nothing proves that the others are older.
+	unproven := found.indexed != nil && found.indexed.Imported
 	for _, f := range found.unreadable {
 		if err := s.reconcileUnreadable(loc, &found, f, opts); err != nil {
 			return err
@@ -67,7 +77,7 @@ func (s *Store) reconcile(ctx context.Context, loc location, files []file, opts 
 	}
 
 	// An older file may be all that is left of a lost object.
-	if found.indexed != nil && found.indexed.Lost {
+	if unproven || (found.indexed != nil && found.indexed.Lost) {
 		return nil
 	}
 	return s.deleteOutdated(ctx, loc, found.outdated, opts)
@@ -90,54 +100,93 @@ func (s *Store) adopt(ctx context.Context, loc location, files []file) (found su
 	if err != nil {
 		return found, err
 	}
-	found.deletedUpTo, err = s.index.Tombstone(loc.Name())
+	found.tombstone, err = s.index.Tombstone(loc.Name())
 	if err != nil {
 		return found, err
 	}
 
-	for _, f := range files {
-		// Skip the indexed file, unless it was unreadable before and its row was built from the name alone.
-		old := found.indexed
-		isIndexed := old != nil && old.FileGeneration == f.generation
-		if isIndexed && old.HasMetadata() {
-			continue
-		}
+	// The file of a doubtful row goes first, so that the others are compared with what it really contains.
+	var indexedFile uint64
+	if found.indexed != nil {
+		indexedFile = found.indexed.FileGeneration
+	}
+	candidates := slices.DeleteFunc(slices.Clone(files), func(f file) bool { return f.generation == indexedFile })
+	if isDoubtful(found.indexed, len(candidates) > 0) {
+		first := findFile(files, indexedFile)
+		first.generation = indexedFile
+		candidates = slices.Insert(candidates, 0, first)
+	}
 
+	for _, f := range candidates {
 		stored, parts, err := s.inspect(ctx, loc, f)
 		switch {
-		case errors.Is(err, upstream.ErrNotExist):
+		case err == nil:
+			err = s.adoptFile(ctx, loc, &found, stored, parts)
+		case isDamage(err) && f.generation != indexedFile:
+			found.unreadable = append(found.unreadable, f)
 			continue
-		case isDamage(err):
-			if !isIndexed {
-				found.unreadable = append(found.unreadable, f)
-			}
+		case missingOrDamaged(err):
 			continue
-		case err != nil:
+		}
+		if err != nil {
 			return found, err
 		}
-
-		// The file is outdated if a deletion covers it, or if the index has a newer one.
-		written := max(stored.Generation, stored.FileGeneration)
-		isNewest := isIndexed || old == nil || stored.NewerThan(old)
-		if written <= found.deletedUpTo || !isNewest {
-			found.outdated = append(found.outdated, f.generation)
-			continue
-		}
-
-		// Adopt the file. The file that the index had before is outdated now.
-		s.index.ObserveGeneration(written)
-		c := s.index.NewBatch()
-		c.ReplaceObject(loc.bucket, loc.key, old, stored, parts)
-		if err := c.CommitNoSync(); err != nil {
-			return found, err
-		}
-		if old != nil && !isIndexed {
-			found.outdated = append(found.outdated, old.FileGeneration)
-		}
-		found.indexed = stored
-		found.inspected = true
 	}
 	return found, nil
+}
+
+// isDoubtful reports whether row, which may be nil, must be built from its file again. That applies to a placeholder for an
+// unreadable file, and to an imported row that is lost or competes with other files.
+func isDoubtful(row *index.Object, hasRivals bool) bool {
+	return row != nil && (!row.HasMetadata() || (row.Imported && (row.Lost || hasRivals)))
+}
+
+// adoptFile indexes the file that stored describes, unless a tombstone covers it or the index has a newer one.
+func (s *Store) adoptFile(ctx context.Context, loc location, found *survey, stored *index.Object, parts []seal.PartInfo) error {
+	old := found.indexed
+	isIndexed := old != nil && old.FileGeneration == stored.FileGeneration
+	switch covered := found.tombstone.Covers(stored); {
+	case covered && found.tombstone.Imported:
+		found.hidden = append(found.hidden, stored)
+		return nil
+	case covered, !isIndexed && old != nil && !stored.NewerThan(old):
+		found.outdated = append(found.outdated, stored.FileGeneration)
+		return nil
+	}
+
+	// Neither damaged content nor an attribute file shows in the file's metadata.
+	if isIndexed {
+		stored.Lost = old.Lost && old.HasMetadata()
+	}
+	if isIndexed && old.AttributeGeneration != 0 {
+		stored = stored.WithAttributes(new(old.Attributes()), old.AttributeGeneration)
+	}
+
+	if err := s.observe(ctx, stored.LastWrite()); err != nil {
+		return err
+	}
+	c := s.index.NewBatch()
+	c.ReplaceObject(loc.bucket, loc.key, old, stored, parts)
+	if err := c.CommitNoSync(); err != nil {
+		return err
+	}
+	if old != nil && !isIndexed && !old.Imported {
+		found.outdated = append(found.outdated, old.FileGeneration)
+	}
+	found.indexed = stored
+	found.inspected = true
+	return nil
+}
+
+// reportHidden reports the files under an imported tombstone as foreign, unless a newer file makes them outdated anyway.
+func (s *Store) reportHidden(loc location, found *survey, opts reconcileOptions) {
+	for _, o := range found.hidden {
+		if found.indexed != nil && found.indexed.NewerThan(o) {
+			found.outdated = append(found.outdated, o.FileGeneration)
+		} else {
+			s.reportForeign(loc.file(o.FileGeneration), opts)
+		}
+	}
 }
 
 // reconcileUnreadable handles a backend file that cannot be decrypted. Normally it reports the file as unrecognized.
@@ -150,7 +199,7 @@ func (s *Store) reconcileUnreadable(loc location, found *survey, f file, opts re
 		return err
 	}
 	plausible := rival == nil && epochOf(f.generation) <= s.epoch.number
-	isNewest := f.generation > found.deletedUpTo && (found.indexed == nil || f.generation > found.indexed.Generation)
+	isNewest := f.generation > found.tombstone.Generation && (found.indexed == nil || f.generation > found.indexed.Generation)
 	if !opts.takeover || !plausible || !isNewest {
 		s.reportForeign(loc.file(f.generation), opts)
 		return nil
@@ -189,7 +238,7 @@ func (s *Store) reconcileIndexed(
 	}
 
 	o.Deleting = o.Deleting || opts.triedToDelete
-	if state == fileMissing && found.explainsMissingFile(opts.takeover) {
+	if state == fileMissing && found.explainsMissingFile(opts.unvouched.has(loc.Name())) {
 		found.indexed = nil
 		return s.dropDeleted(loc, o)
 	}
@@ -231,7 +280,7 @@ func (s *Store) examineFile(
 	o := found.indexed
 
 	// A lost version may have come back, but only a comparison, whose files have fingerprints, has time to verify it.
-	inComparison := listed.fingerprint != ""
+	inComparison := listed.fingerprint != 0
 	readContent := verify.has(loc.file(o.FileGeneration)) || (o.Lost && inComparison)
 
 	err := s.checkMetadata(ctx, loc, found, listed)
@@ -268,11 +317,12 @@ func (s *Store) checkMetadata(ctx context.Context, loc location, found *survey, 
 	}
 }
 
-// explainsMissingFile reports whether a gateway may have deleted the indexed version's file on purpose.
-func (s *survey) explainsMissingFile(takeover bool) bool {
+// explainsMissingFile reports whether a gateway may have deleted the indexed version's file on purpose. See
+// [reconcileOptions] for unvouched.
+func (s *survey) explainsMissingFile(unvouched bool) bool {
 	// Endpoints delete older files first, so if one remains, the backend has been rolled back instead.
 	rolledBack := len(s.outdated) > 0
-	deletedByOther := takeover && !s.indexed.Lost && !rolledBack
+	deletedByOther := unvouched && !s.indexed.Lost && !rolledBack
 	return s.indexed.Deleting || deletedByOther
 }
 
@@ -280,7 +330,9 @@ func (s *survey) explainsMissingFile(takeover bool) bool {
 func (s *Store) dropDeleted(loc location, o *index.Object) error {
 	c := s.index.NewBatch()
 	c.DropObject(loc.bucket, loc.key, o)
-	s.addTombstone(c, loc, o.Generation, o.Deleting)
+	t := s.tombstoneForMissing(o.Generation, o.Deleting)
+	t.Imported = t.Imported || o.Imported
+	c.PutTombstone(loc.Name(), t)
 	return c.Commit()
 }
 
@@ -313,7 +365,7 @@ func (s *Store) deleteOutdated(ctx context.Context, loc location, generations []
 
 // setLost records in the index whether the backend file of o is lost (missing or damaged), along with the fingerprint
 // of its listing entry.
-func (s *Store) setLost(ctx context.Context, loc location, o *index.Object, lost bool, fingerprint string) error {
+func (s *Store) setLost(ctx context.Context, loc location, o *index.Object, lost bool, fingerprint uint64) error {
 	if lost {
 		// The file is not lost if another gateway has taken over and deleted it.
 		if err := s.CheckEpoch(ctx); err != nil {
@@ -329,22 +381,24 @@ func (s *Store) setLost(ctx context.Context, loc location, o *index.Object, lost
 // addOwnTombstone adds to the batch c a tombstone for an object version or bucket that this gateway
 // deleted. The tombstone covers all writes started so far, so a delayed write cannot undo the deletion.
 func (s *Store) addOwnTombstone(c *index.Batch, loc location) {
-	c.PutTombstone(loc.Name(), s.index.LastGeneration())
+	c.PutTombstone(loc.Name(), index.Tombstone{Generation: s.index.LastGeneration(), Time: time.Now().Unix()})
 }
 
-// addTombstone adds to c a tombstone for the version with the given generation, whose file is missing. ownDeletion means
+// tombstoneForMissing returns the tombstone for the version with the given generation, whose file is missing. ownDeletion means
 // that this gateway has requested its deletion, without learning the result.
-func (s *Store) addTombstone(c *index.Batch, loc location, generation uint64, ownDeletion bool) {
+func (s *Store) tombstoneForMissing(generation uint64, ownDeletion bool) index.Tombstone {
+	t := index.Tombstone{Time: time.Now().Unix(), Imported: !ownDeletion}
 	switch {
 	case !ownDeletion:
 		// The backend may only have hidden the version. Refuse only older writes, so that the version can come back.
-		c.PutTombstone(loc.Name(), generation-1)
+		t.Generation = generation - 1
 	case epochOf(generation) < s.epoch.soleWriterSince:
 		// The file may be missing because another gateway has replaced it after that request, and its write must stay.
-		c.PutTombstone(loc.Name(), generation)
+		t.Generation = generation
 	default:
-		s.addOwnTombstone(c, loc)
+		t.Generation = s.index.LastGeneration()
 	}
+	return t
 }
 
 // bucketSurvey is what [Store.reconcileBucket] has found out.
@@ -380,7 +434,7 @@ func (s *Store) reconcileBucket(
 	if gone && (opts.triedToDelete || deletedByOther) {
 		c := s.index.NewBatch()
 		c.DropBucket(loc.bucket)
-		s.addTombstone(c, loc, found.indexed.Generation, opts.triedToDelete)
+		c.PutTombstone(loc.Name(), s.tombstoneForMissing(found.indexed.Generation, opts.triedToDelete))
 		found.indexed = nil
 		return found, c.Commit()
 	}
@@ -398,7 +452,7 @@ func (s *Store) adoptBucket(
 	if err != nil && !errors.Is(err, index.ErrNoBucket) {
 		return found, nil, err
 	}
-	deletedUpTo, err := s.index.Tombstone(loc.Name())
+	tombstone, err := s.index.Tombstone(loc.Name())
 	if err != nil {
 		return found, nil, err
 	}
@@ -418,12 +472,14 @@ func (s *Store) adoptBucket(
 			continue
 		case err != nil:
 			return found, nil, err
-		case stored.Generation <= deletedUpTo, old != nil && stored.Generation < old.Generation:
+		case stored.Generation <= tombstone.Generation, old != nil && stored.Generation < old.Generation:
 			outdated = append(outdated, f.generation)
 			continue
 		}
 
-		s.index.ObserveGeneration(stored.Generation)
+		if err := s.observe(ctx, stored.Generation); err != nil {
+			return found, nil, err
+		}
 		c := s.index.NewBatch()
 		c.PutBucket(loc.bucket, stored)
 		if err := c.CommitNoSync(); err != nil {

@@ -28,6 +28,9 @@
 // arrived. Reconciling a location corrects the index to match its files, and a comparison does so for the whole
 // store. It detects changed files by their fingerprint: the ETag, size and time shown in the listing.
 //
+// The replica is a sealed copy of the index in the backend, which consists of a base and deltas. It saves a new gateway
+// from opening every file, and lets it tell a loss from a deletion, but the files of the objects remain the truth.
+//
 // A version is lost if its file is missing or damaged. A file is foreign if it belongs to no version, unidentified if it
 // is too damaged to reveal its key, and a stray if a failed write or deletion may have left it behind.
 package objects
@@ -43,6 +46,7 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+	"golang.org/x/sync/semaphore"
 
 	"coffer/internal/disk"
 	"coffer/proxy/internal/index"
@@ -95,6 +99,8 @@ type Config struct {
 
 	// EpochInterval is how long a result of Epoch is relied on. It is for tests, and 0 means five seconds.
 	EpochInterval time.Duration
+
+	maxRewrite int64 // see [Store.usesAttributeFile]; 0 means maxSmallObject
 }
 
 // Epoch returns the number of the current epoch, a period in which this gateway is the backend's only writer, and
@@ -114,6 +120,9 @@ type Store struct {
 	log     *zap.Logger
 	locks   keyLocks
 	epoch   epochGuard
+	replica replica
+
+	maxRewrite int64 // see [Config]
 
 	// buckets maps each bucket name to a *sync.RWMutex, which object writes hold shared and bucket removal holds
 	// exclusively.
@@ -124,13 +133,14 @@ type Store struct {
 	strays   strays
 	foreign  atomic.Pointer[[]string] // found by the last comparison
 
-	// The daily tasks run a day after this time. Only Maintain uses it.
-	lastDailyRun time.Time
+	// Only Maintain uses these.
+	lastDailyRun     time.Time // the daily tasks run a day later
+	failedCompaction time.Time // the next attempt waits for compactionBackoff
 }
 
 // Open opens the store. If the local index is missing or another gateway has written to the backend, Open first
-// updates the index from the backend, at the cost of up to three requests per unknown object. Otherwise, the first call of
-// Maintain compares the index with the backend.
+// reads the replica and lists the backend, at the cost of up to three more requests per object that the replica lacks.
+// Otherwise, the first call of Maintain compares the index with the backend.
 func Open(ctx context.Context, c Config) (*Store, error) {
 	if err := os.MkdirAll(spoolPath(c.Dir, c.Keys.RepositoryID()), 0o700); err != nil {
 		return nil, fmt.Errorf("creating the gateway's state folder: %w", err)
@@ -166,17 +176,29 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 		log:     c.Log,
 		epoch:   epochGuard{fetch: c.Epoch, interval: interval, soleWriterSince: first, number: number},
 		opened:  time.Now().Round(0),
+		replica: replica{turn: semaphore.NewWeighted(1), others: make(map[string]bool)},
+
+		maxRewrite: cmp.Or(c.maxRewrite, maxSmallObject),
 	}
 	s.epoch.life, s.epoch.stop = context.WithCancel(context.WithoutCancel(ctx))
-	if !complete {
-		if err := s.takeOver(ctx, cmp.Or(c.Rebuild, new(Rebuild))); err != nil {
-			return nil, errors.Join(err, s.Close())
-		}
-	}
-	if err := s.cleanSpool(); err != nil {
-		return nil, errors.Join(err, s.Close())
+	if err := s.prepare(ctx, complete, cmp.Or(c.Rebuild, new(Rebuild))); err != nil {
+		return nil, errors.Join(err, s.release())
 	}
 	return s, nil
+}
+
+// prepare makes a new store ready to serve requests. complete is the result of [index.Open].
+func (s *Store) prepare(ctx context.Context, complete bool, progress *Rebuild) (err error) {
+	s.replica.files, err = s.index.ReplicaFiles()
+	if err != nil {
+		return err
+	}
+	if !complete {
+		if err := s.takeOver(ctx, progress); err != nil {
+			return err
+		}
+	}
+	return s.cleanSpool()
 }
 
 // refuseFormat1 returns [ErrFormat1] if the file of o has a name of format 1.
@@ -187,47 +209,51 @@ func refuseFormat1(o *index.Object) error {
 	return nil
 }
 
-// takeOver updates a new or stale index from the backend. Recent writes by other gateways may not be listed yet. If
-// such writes are possible, it records the time, so that [Store.CopyTo] knows when listings can be trusted.
-func (s *Store) takeOver(ctx context.Context, progress *Rebuild) error {
-	// In the first epoch, nobody else can have written anything.
-	if s.epoch.number > 1 {
-		if err := s.index.SetTakeover(s.opened); err != nil {
-			return err
-		}
-	}
-
-	s.log.Info("updating the index from the storage before serving requests")
-
-	// The comparison finds the unidentified files again.
-	if err := s.index.DropUnidentified(""); err != nil {
-		return err
-	}
-	return s.compare(ctx, reconcileOptions{takeover: true}, progress)
-}
-
 // Damaged reports whether the index is corrupt, in which case reopening the store rebuilds it.
 func (s *Store) Damaged() bool { return s.index.Damaged() }
 
-// Close closes the store. No other method may run during or after Close.
+// Close brings the replica up to date if it can, and closes the store. No other method may run during or after Close.
 func (s *Store) Close() error {
+	s.storeLastDelta()
+	return s.release()
+}
+
+// release closes the store without writing to the backend.
+func (s *Store) release() error {
 	s.epoch.close()
 	return s.index.Close()
 }
 
-// Maintain resolves writes with an unknown outcome and removes abandoned uploads. On the first call and daily thereafter,
-// it also runs [Store.Compare]. Call it every few minutes.
+// Maintain resolves writes with an unknown outcome, updates the replica and removes abandoned uploads. On the first call and
+// daily thereafter, it also runs [Store.Compare]. Call it every minute.
 func (s *Store) Maintain(ctx context.Context) {
 	// Each task runs even if an earlier one has failed.
 	intentsErr := s.resolveAll(ctx)
+	deltaErr := s.storeDelta(ctx)
 	uploadsErr := s.expireUploads(ctx)
 	straysErr := s.reconcileStrays(ctx, time.Now().Add(-MaxBackendLag))
 	dailyErr := s.maintainDaily(ctx)
+	compactionErr := s.maintainReplica(ctx)
 
-	err := errors.Join(intentsErr, uploadsErr, straysErr, dailyErr)
+	err := errors.Join(intentsErr, deltaErr, uploadsErr, straysErr, dailyErr, compactionErr)
 	if err != nil && ctx.Err() == nil {
 		s.log.Warn("store cleanup failed; will retry", zap.Error(err))
 	}
+}
+
+// compactionBackoff is the pause after a failed compaction, which may have uploaded most of the index.
+const compactionBackoff = 15 * time.Minute
+
+// maintainReplica calls [Store.compactReplica], unless that has failed recently.
+func (s *Store) maintainReplica(ctx context.Context) error {
+	if time.Since(s.failedCompaction) < compactionBackoff {
+		return nil
+	}
+	err := s.compactReplica(ctx)
+	if err != nil {
+		s.failedCompaction = time.Now()
+	}
+	return err
 }
 
 // maintainDaily runs the tasks that list the backend, if they are due.
@@ -239,6 +265,7 @@ func (s *Store) maintainDaily(ctx context.Context) error {
 	}
 
 	compareErr := s.Compare(ctx, nil)
+	upgradeErr := s.upgradeBuckets(ctx)
 	sweepErr := s.sweepUploads(ctx)
 	s.lastDailyRun = now
 
@@ -247,7 +274,7 @@ func (s *Store) maintainDaily(ctx context.Context) error {
 	if compareErr != nil || !s.compared.Load() {
 		s.lastDailyRun = now.Add(MaxBackendLag - 24*time.Hour)
 	}
-	return errors.Join(compareErr, sweepErr)
+	return errors.Join(compareErr, upgradeErr, sweepErr)
 }
 
 // Free space required on the state directory's disk, in bytes, because the index aborts the process if it cannot

@@ -72,13 +72,24 @@ func (s *testStore) open() {
 	}
 }
 
-// reopen closes the store and opens it again. With lost, it deletes the index first.
+// dropReplica deletes all files of the replica.
+func (s *testStore) dropReplica() {
+	s.t.Helper()
+	listed, err := s.listReplica(s.t.Context())
+	s.must(err)
+	for name := range listed {
+		s.must(s.faults.ObjectBackend.Delete(s.t.Context(), name))
+	}
+}
+
+// reopen closes the store and opens it again. With lost, it deletes the index and its replica first.
 func (s *testStore) reopen(lost bool) {
 	s.t.Helper()
 	if err := s.Close(); err != nil {
 		s.t.Fatal(err)
 	}
 	if lost {
+		s.dropReplica()
 		if err := os.RemoveAll(filepath.Join(s.config.Dir, "index")); err != nil {
 			s.t.Fatal(err)
 		}

@@ -30,7 +30,13 @@ func (s *Store) SetHeaders(ctx context.Context, v *Version, change func(map[stri
 		if maps.Equal(headers, old.Headers) {
 			return nil
 		}
-		return s.rewrite(ctx, v, headers)
+		if !s.usesAttributeFile(v.Bucket, old) {
+			return s.rewrite(ctx, v, headers)
+		}
+		attributes := old.Attributes()
+		attributes.Headers = headers
+		_, err = s.putAttributes(ctx, v.loc, old, attributes)
+		return err
 	})
 }
 
@@ -40,23 +46,19 @@ func (s *Store) rewrite(ctx context.Context, v *Version, headers map[string]stri
 	if err != nil {
 		return err
 	}
-
-	// The version keeps its Generation, but gets a new file. Fingerprint and Deleting describe the old file.
-	o := *v.Object
-	o.Headers = headers
-	o.Fingerprint = ""
-	o.Deleting = false
-	o.FileGeneration, err = s.index.NextGeneration()
+	generation, err := s.index.NextGeneration()
 	if err != nil {
 		return err
 	}
+	o := v.Object.InNewFile(generation)
+	o.Headers = headers
 
-	return s.writeVersion(ctx, v.loc, v.Object, &o, parts, func(ctx context.Context) error {
-		err := s.copyFile(ctx, v, v.loc, &o)
+	return s.writeVersion(ctx, v.loc, v.Object, o, parts, func(ctx context.Context) error {
+		err := s.copyFile(ctx, v, v.loc, o)
 		if !errors.Is(err, seal.ErrTooLarge) {
 			return err
 		}
-		return s.reencrypt(ctx, v, &o, parts)
+		return s.reencrypt(ctx, v, o, parts)
 	})
 }
 

@@ -83,6 +83,9 @@ func (s *Store) checkWrite(w *Write) (newest *index.Object, err error) {
 	if err != nil || w.Check == nil {
 		return newest, err
 	}
+	if err := refuseDoubtfulMarker(newest); err != nil {
+		return nil, err
+	}
 	return newest, w.Check(newest)
 }
 
@@ -124,34 +127,37 @@ func (s *Store) writeVersion(ctx context.Context, loc location, old, o *index.Ob
 	replaced = slices.DeleteFunc(replaced, func(file uint64) bool { return file == o.FileGeneration })
 
 	updateIndex := func(c *index.Batch) { c.ReplaceObject(loc.bucket, loc.key, old, o, parts) }
-	if err := s.write(ctx, loc, o.FileGeneration, do, updateIndex); err != nil {
+	if err := s.write(ctx, loc.intent(o.FileGeneration), do, updateIndex); err != nil {
 		return err
 	}
 
 	// The write succeeded, so leave a failed deletion for Maintain to retry.
-	_ = s.deleteFiles(ctx, loc, replaced)
+	if s.deleteFiles(ctx, loc, replaced) == nil {
+		s.deleteAttributeFiles(ctx, attributeNames(loc, old))
+	}
 	return nil
 }
 
-// noNewFile is the generation that makes [Store.write] record a deletion.
+// noNewFile is the generation in the intent of a deletion.
 const noNewFile = 0
+
+// intent returns the write-ahead record for the file of loc with the given generation, or for noNewFile.
+func (loc location) intent(generation uint64) index.Intent {
+	return index.Intent{Name: loc.Name(), FileGeneration: generation}
+}
 
 // write changes the backend and the index in a crash-safe way. It logs its intent, runs the first callback to change
 // the backend, and then commits the changes from updateIndex. Once the backend has changed, it commits even if the
 // client has disconnected.
 //
-// The generation is the new file's sequence number, or noNewFile for a deletion. The caller must hold the key's lock
-// and have called [Store.resolve].
-func (s *Store) write(
-	ctx context.Context, loc location, generation uint64, do backendChange, updateIndex func(*index.Batch),
-) error {
+// The caller must hold the key's lock and have called [Store.resolve].
+func (s *Store) write(ctx context.Context, intent index.Intent, do backendChange, updateIndex func(*index.Batch)) error {
 	// Only the gateway of the current epoch may write.
 	if err := s.CheckEpoch(ctx); err != nil {
 		return err
 	}
 
 	// After a crash, the intent makes the store ask the backend for the result.
-	intent := index.Intent{Name: loc.Name(), FileGeneration: generation}
 	if err := s.index.LogIntent(intent); err != nil {
 		return err
 	}
@@ -169,7 +175,7 @@ func (s *Store) write(
 
 	c := s.index.NewBatch()
 	updateIndex(c)
-	c.Resolve(loc.Name())
+	c.Resolve(intent.Name)
 	return c.Commit()
 }
 
@@ -204,21 +210,27 @@ func (s *Store) resolve(ctx context.Context, loc location) error {
 		return nil
 	}
 
-	isDeletion := intent.FileGeneration == noNewFile
-	var files []file
-	if !isDeletion {
-		files = []file{{generation: intent.FileGeneration}}
-
-		// If the file is missing now, it may still arrive.
-		s.strays.add(loc, intent.FileGeneration)
-	}
-	if err := s.reconcile(ctx, loc, files, reconcileOptions{triedToDelete: isDeletion}); err != nil {
+	if err := s.findOutcome(ctx, loc, intent); err != nil {
 		return fmt.Errorf("resolving an unfinished write: %w", err)
 	}
 
 	c := s.index.NewBatch()
 	c.Resolve(loc.Name())
 	return c.Commit()
+}
+
+// findOutcome updates the index with whatever part of an interrupted write has reached the backend.
+func (s *Store) findOutcome(ctx context.Context, loc location, intent index.Intent) error {
+	switch {
+	case intent.AttributeGeneration != 0:
+		return s.resolveAttributes(ctx, loc, attributeFile{content: intent.FileGeneration, generation: intent.AttributeGeneration})
+	case intent.FileGeneration == noNewFile:
+		return s.reconcile(ctx, loc, nil, reconcileOptions{triedToDelete: true})
+	}
+
+	// If the file is missing now, it may still arrive.
+	s.strays.add(loc, intent.FileGeneration)
+	return s.reconcile(ctx, loc, []file{{generation: intent.FileGeneration}}, reconcileOptions{})
 }
 
 // locked calls do while holding the lock of the location's object key or bucket. If an earlier write to the location

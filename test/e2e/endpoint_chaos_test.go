@@ -275,10 +275,20 @@ func (c *endpointChaos) checkTargetFiles() {
 		t.Errorf("the listing has %d objects, and the storage has\n%s", len(listed), strings.Join(files, "\n"))
 	}
 
-	c.service.Kill()
-	must(t, os.RemoveAll(c.Path(".local/state/coffer/s3/index")))
-	c.service, _ = c.serveS3("chaos")
-	c.verify()
+	// The first new index starts from the replica, and the second from nothing.
+	replicas, err := filepath.Glob(filepath.Join(c.up.dir, "second/s3/*/index"))
+	if err != nil || len(replicas) != 1 {
+		t.Fatalf("the replicas are %v, %v", replicas, err)
+	}
+	local := c.Path(".local/state/coffer/s3/index")
+	for _, lost := range [][]string{{local}, {local, replicas[0]}} {
+		c.service.Kill()
+		for _, dir := range lost {
+			must(t, os.RemoveAll(dir))
+		}
+		c.service, _ = c.serveS3("chaos")
+		c.verify()
+	}
 }
 
 // counted returns the number of operations of each kind.

@@ -62,14 +62,16 @@ var delayingBackends = map[string]func(*testing.T) delayingBackend{
 	},
 }
 
-// objectFiles returns the files of the S3 gateway below dir. In MinIO's folder, each object has a file xl.meta.
+// objectFiles returns the files of the S3 gateway below dir, except for the replica of its index. In MinIO's folder, each
+// object has a file xl.meta.
 func objectFiles(dir string) []string {
 	var files []string
 
 	// The gateway may delete folders meanwhile.
 	_ = filepath.WalkDir(dir, func(path string, _ fs.DirEntry, _ error) error {
 		isObject := strings.HasSuffix(path, "=") || filepath.Base(path) == "xl.meta"
-		if isObject && strings.Contains(strings.TrimPrefix(path, dir), "/s3/") {
+		name := strings.TrimPrefix(path, dir)
+		if isObject && strings.Contains(name, "/s3/") && !strings.Contains(name, "/index/") {
 			files = append(files, path)
 		}
 		return nil

@@ -10,6 +10,7 @@ import (
 	"coffer/internal/advice"
 	"coffer/internal/errhint"
 	"coffer/machine"
+	"coffer/proxy/objects"
 	"coffer/seal"
 	"coffer/upstream"
 )
@@ -78,7 +79,7 @@ func ownRepositories(t *machine.Target) []seal.ID {
 
 // hasObjects reports whether the target lists an S3 bucket or object in a repository.
 func hasObjects(ctx context.Context, t *machine.Target, repository seal.ID) (bool, error) {
-	return upstream.HasAny(ctx, t.Backend(), upstream.ObjectsFolder(repository))
+	return objects.Exist(ctx, t.Backend(), repository)
 }
 
 // keyChanged reports whether o's cached keys are stale because the S3 objects have been re-encrypted with another
@@ -171,7 +172,7 @@ func (o *Owner) FindLeftovers(ctx context.Context, t *machine.Target) (seal.ID, 
 			continue
 		}
 
-		found, err := hasObjects(ctx, t, repository)
+		found, err := upstream.HasAny(ctx, t.Backend(), upstream.ObjectsFolder(repository))
 		if err != nil {
 			return zeroID, err
 		}

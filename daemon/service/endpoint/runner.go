@@ -113,7 +113,7 @@ func (runner *Runner) Problems() (all problem.List) {
 		add(problem.Objects, "objects of the S3 gateway are lost or damaged", first,
 			advice.Do("To list them", action.CheckQuickly))
 	} else if len(damage.Foreign) > 0 {
-		add(problem.Objects, "the S3 gateway has files that it cannot read", fmt.Sprintf("at %q", runner.active.target.Name),
+		add(problem.Objects, "the S3 gateway has files that belong to no object", fmt.Sprintf("at %q", runner.active.target.Name),
 			advice.Do("To list them", action.CheckQuickly))
 	}
 	return append(all, runner.mover.problems(runner.active)...)

@@ -15,6 +15,7 @@ type Batch struct {
 	index    *Index
 	batch    *pebble.Batch
 	resolved []Name
+	changed  []Name // for the journal
 	err      error
 }
 
@@ -51,15 +52,22 @@ func (b *Batch) ReplaceObject(bucket, key string, old, o *Object, parts []seal.P
 		b.DropObject(bucket, key, old)
 	}
 	b.MarkObject(bucket, key, o, o.Lost, o.Fingerprint)
+	b.noteChange(Name{bucket, key, o.Version})
 	b.set(pointerKey(bucket, key, o.VersionID()), o.Generation)
 	if o.PartCount > 0 {
 		b.set(versionKey(rowPartTable, bucket, key, o.Generation), parts)
 	}
 }
 
+// UpdateObject replaces the row of a version that keeps its file.
+func (b *Batch) UpdateObject(bucket, key string, o *Object) {
+	b.set(versionKey(rowObject, bucket, key, o.Generation), o)
+	b.noteChange(Name{bucket, key, o.Version})
+}
+
 // MarkObject records whether the backend file of o is lost, meaning missing or damaged. It also records the fingerprint
 // that detects changes to the file. It updates both o and the index.
-func (b *Batch) MarkObject(bucket, key string, o *Object, lost bool, fingerprint string) {
+func (b *Batch) MarkObject(bucket, key string, o *Object, lost bool, fingerprint uint64) {
 	name := Name{bucket, key, o.Version}
 	if lost {
 		b.set(name.key(rowLost), name)
@@ -67,6 +75,9 @@ func (b *Batch) MarkObject(bucket, key string, o *Object, lost bool, fingerprint
 		b.delete(name.key(rowLost))
 	}
 
+	if lost != o.Lost {
+		b.noteChange(name)
+	}
 	o.Lost = lost
 	o.Fingerprint = fingerprint
 	b.set(versionKey(rowObject, bucket, key, o.Generation), o)
@@ -83,10 +94,6 @@ func (b *Batch) DropObject(bucket, key string, o *Object) {
 		b.delete(Name{bucket, key, o.Version}.key(rowLost))
 	}
 }
-
-// PutTombstone records a tombstone for the name n. All writes to n up to the given generation (write sequence number)
-// count as deleted.
-func (b *Batch) PutTombstone(n Name, generation uint64) { b.set(n.key(rowTombstone), generation) }
 
 // PutBucket adds or replaces a bucket.
 func (b *Batch) PutBucket(name string, bucket *Bucket) { b.set(bucketKey(name), bucket) }
@@ -126,11 +133,8 @@ func (b *Batch) CommitNoSync() error { return b.finish(pebble.NoSync) }
 func (b *Batch) finish(options *pebble.WriteOptions) error {
 	defer b.batch.Close()
 	defer b.index.exitOnDiskPanic()
-	if b.err != nil {
-		return b.err
-	}
-	if err := b.batch.Commit(options); err != nil {
-		return fmt.Errorf("writing the gateway's index: %w", err)
+	if err := b.commitWithJournal(options); err != nil {
+		return err
 	}
 	b.index.commits.Add(1)
 
@@ -142,6 +146,26 @@ func (b *Batch) finish(options *pebble.WriteOptions) error {
 	defer b.index.mu.Unlock()
 	for _, name := range b.resolved {
 		delete(b.index.intents, name)
+	}
+	return nil
+}
+
+// commitWithJournal adds the changed versions to the current period of the journal, and writes the batch.
+func (b *Batch) commitWithJournal(options *pebble.WriteOptions) error {
+	if len(b.changed) > 0 {
+		j := &b.index.journal
+		j.mu.RLock()
+		defer j.mu.RUnlock()
+		for _, n := range b.changed {
+			b.set(append(periodKey(j.period), n.key(rowJournal)...), n)
+		}
+	}
+
+	if b.err != nil {
+		return b.err
+	}
+	if err := b.batch.Commit(options); err != nil {
+		return fmt.Errorf("writing the gateway's index: %w", err)
 	}
 	return nil
 }

@@ -5,7 +5,7 @@
 // Values are encrypted on disk, but names are not. A committed [Batch] is durable. An [Index] is safe for concurrent
 // use, provided that callers serialize changes to the same name.
 //
-// See package objects for the terms generation, envelope, epoch, intent, lost and null version.
+// See package objects for the terms generation, envelope, epoch, intent, lost, null version and replica.
 package index
 
 import (
@@ -57,6 +57,7 @@ type Index struct {
 	damaged         atomic.Bool
 	hasUnidentified atomic.Bool
 	commits         atomic.Uint64
+	journal         journal
 
 	mu sync.Mutex // guards the fields below
 
@@ -151,6 +152,9 @@ func (ix *Index) prepare(keys *seal.Keys, epoch uint64) error {
 	if err := errors.Join(writeErr, ix.load()); err != nil {
 		return err
 	}
+
+	ix.journal.period = ix.LastGeneration()
+	ix.journal.enabled.Store(ix.head.Complete)
 	return ix.addPointers()
 }
 
@@ -272,6 +276,7 @@ func (ix *Index) MarkComplete() error {
 	ix.mu.Lock()
 	defer ix.mu.Unlock()
 	ix.head.Complete = true
+	ix.journal.enabled.Store(true)
 	return ix.writeHead()
 }
 

@@ -143,11 +143,11 @@ func TestLostVersionsAreListed(t *testing.T) {
 	ix := newTestIndex(t)
 	o := &Object{Generation: 1, Version: "v"}
 	for what, solve := range map[string]func(*Batch){
-		"found":    func(c *Batch) { c.MarkObject("bucket", "key", o, false, "") },
+		"found":    func(c *Batch) { c.MarkObject("bucket", "key", o, false, 0) },
 		"dropped":  func(c *Batch) { c.DropObject("bucket", "key", o) },
 		"replaced": func(c *Batch) { c.ReplaceObject("bucket", "key", o, &Object{Generation: 2, Version: "v"}, nil) },
 	} {
-		ix.commit(func(c *Batch) { c.MarkObject("bucket", "key", o, true, "") })
+		ix.commit(func(c *Batch) { c.MarkObject("bucket", "key", o, true, 0) })
 		ix.want([]Name{{"bucket", "key", "v"}})(ix.Lost(10))
 
 		ix.commit(solve)
@@ -161,14 +161,14 @@ func TestTombstones(t *testing.T) {
 	ix := newTestIndex(t)
 	names := []Name{{Bucket: "bucket"}, {"bucket", "a\x00b", ""}, {"bucket", "a\x00b", "v"}}
 	for i, name := range names {
-		ix.want(uint64(0))(ix.Tombstone(name))
-		ix.commit(func(c *Batch) { c.PutTombstone(name, uint64(i+1)) })
+		ix.want(Tombstone{})(ix.Tombstone(name))
+		ix.commit(func(c *Batch) { c.PutTombstone(name, Tombstone{Generation: uint64(i + 1)}) })
 	}
 
 	var listed []Name
-	err := ix.EachTombstone(func(name Name) error {
+	err := ix.EachTombstone(func(name Name, _ Tombstone) error {
 		listed = append(listed, name)
-		ix.want(uint64(len(listed)))(ix.Tombstone(name))
+		ix.want(Tombstone{Generation: uint64(len(listed))})(ix.Tombstone(name))
 		return nil
 	})
 	if err != nil || !slices.Equal(listed, names) {

@@ -15,6 +15,8 @@ const (
 	rowPartTable    = 'd' // the table of parts of a version
 	rowLost         = 'l' // a version that the backend has lost
 	rowTombstone    = 'x' // a version or bucket that was deleted
+	rowJournal      = 'j' // a version that has changed since the last base of the replica
+	rowReplicaFile  = 'f' // a file of the replica
 	rowUpload       = 'u' // an unfinished upload
 	rowUploadedPart = 'p' // a part of an unfinished upload
 	rowIntent       = 'i' // a write whose result may be unknown

@@ -172,12 +172,19 @@ func walk[T any](
 
 // Empty reports whether a bucket contains no version of any object.
 func (ix *Index) Empty(bucket string) (bool, error) {
-	empty := true
-	err := scan(ix, prefixKey(rowObject, bucket, ""), nil, func([]byte, *Object) (bool, error) {
-		empty = false
+	found, err := ix.hasObjectRow(prefixKey(rowObject, bucket, ""))
+	return !found, err
+}
+
+// HasObjects reports whether any bucket contains a version.
+func (ix *Index) HasObjects() (bool, error) { return ix.hasObjectRow([]byte{rowObject}) }
+
+func (ix *Index) hasObjectRow(prefix []byte) (found bool, err error) {
+	err = scan(ix, prefix, nil, func([]byte, *Object) (bool, error) {
+		found = true
 		return false, nil
 	})
-	return empty, err
+	return found, err
 }
 
 // Buckets calls fn for each bucket, by name, until fn returns false.

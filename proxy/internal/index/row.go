@@ -1,6 +1,7 @@
 package index
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -11,7 +12,7 @@ import (
 const NullVersion = "null"
 
 // Object describes one version of an object in enough detail to serve HEAD and LIST locally, and GET with a single
-// backend request.
+// backend request. Its encoding is part of the stored format; see [Record].
 type Object struct {
 	Generation     uint64            `cbor:"1,keyasint"`           // of the write that made the version visible
 	Version        string            `cbor:"2,keyasint,omitempty"` // "" is the null version
@@ -30,13 +31,41 @@ type Object struct {
 	Checksum       seal.Checksum     `cbor:"15,keyasint,omitzero"`  // a delete marker has none
 	Lost           bool              `cbor:"16,keyasint,omitempty"` // the backend does not return this version
 
-	// Fingerprint identifies the file's listing entry at the time it was last verified.
-	Fingerprint string `cbor:"17,keyasint,omitempty"`
+	// AttributeGeneration is the generation of the attribute file from which Modified, Headers and Meta come, or 0.
+	AttributeGeneration uint64 `cbor:"19,keyasint,omitempty"`
+
+	// The remaining fields are not part of the replica. The key 17 is retired.
 
 	// Deleting is set after a failed deletion. The backend may still carry it out, so a missing file does not mean
 	// that the version is lost.
 	Deleting bool `cbor:"18,keyasint,omitempty"`
+
+	// Imported means that the row comes from the replica, and that this index has not opened the file. Such a row never
+	// justifies deleting another file.
+	Imported bool `cbor:"20,keyasint,omitempty"`
+
+	// Fingerprint identifies the file's entry in the last listing. It is 0 if the file has not been listed yet.
+	Fingerprint uint64 `cbor:"21,keyasint,omitempty"`
 }
+
+func (o *Object) clearLocalFields() {
+	o.Deleting = false
+	o.Imported = false
+	o.Fingerprint = 0
+}
+
+// InNewFile returns the row that o gets if its version is written to the file with the given generation.
+func (o *Object) InNewFile(generation uint64) *Object {
+	rewritten := *o
+	rewritten.clearLocalFields()
+	rewritten.FileGeneration = generation
+	rewritten.AttributeGeneration = 0
+	rewritten.Lost = false
+	return &rewritten
+}
+
+// LastWrite returns the generation at which the file of o was complete.
+func (o *Object) LastWrite() uint64 { return max(o.Generation, o.FileGeneration) }
 
 // HasMetadata reports whether o contains the object's real metadata. If not, o is a placeholder for a file that could not
 // be decrypted.
@@ -73,13 +102,14 @@ func VersionID(version string) string {
 
 // NewerThan reports whether o was written or changed after old.
 func (o *Object) NewerThan(old *Object) bool {
-	if o.Generation != old.Generation {
-		return o.Generation > old.Generation
-	}
-	return o.FileGeneration > old.FileGeneration
+	return cmp.Or(
+		cmp.Compare(o.Generation, old.Generation),
+		cmp.Compare(o.FileGeneration, old.FileGeneration),
+		cmp.Compare(o.AttributeGeneration, old.AttributeGeneration),
+	) > 0
 }
 
-// Same reports whether o and other are the same version in the same state.
+// Same reports whether o and other are the same version in the same file.
 func (o *Object) Same(other *Object) bool {
 	return o.Generation == other.Generation && o.FileGeneration == other.FileGeneration
 }
@@ -90,7 +120,11 @@ type Bucket struct {
 	Versioning string `cbor:"2,keyasint,omitempty"` // "", Enabled or Suspended
 	Generation uint64 `cbor:"3,keyasint,omitempty"`
 	Tags       string `cbor:"4,keyasint,omitempty"` // in the form of a URL query
+	Format     int    `cbor:"5,keyasint,omitempty"` // [BucketFormat] if the file of the settings stops older releases; else 0
 }
+
+// BucketFormat is the version of FORMAT.md.
+const BucketFormat = 3
 
 // Marshal encodes b for storage in the backend.
 func (b *Bucket) Marshal() ([]byte, error) { return encMode.Marshal(b) }
@@ -103,6 +137,9 @@ func (b *Bucket) Unmarshal(data []byte) error { return decMode.Unmarshal(data, b
 type Intent struct {
 	Name
 	FileGeneration uint64 `cbor:"4,keyasint,omitempty"` // generation in the name of the new file; 0 for a deletion
+
+	// AttributeGeneration is set if the write adds an attribute file to the existing file FileGeneration.
+	AttributeGeneration uint64 `cbor:"5,keyasint,omitempty"`
 }
 
 // Upload is an unfinished multipart upload.
@@ -157,28 +194,6 @@ func (ix *Index) Object(bucket, key string, generation uint64) (*Object, error) 
 // Newest returns the newest version of a key, which may be a delete marker, or nil.
 func (ix *Index) Newest(bucket, key string) (*Object, error) {
 	return ix.Find(bucket, key, func(*Object) bool { return true })
-}
-
-// Tombstone returns the generation (write sequence number) in the tombstone for n, or 0 if there is no tombstone. All
-// writes to n up to that generation count as deleted. See [Batch.PutTombstone].
-func (ix *Index) Tombstone(n Name) (uint64, error) {
-	generation, err := get[uint64](ix, n.key(rowTombstone))
-	if generation == nil {
-		return 0, err
-	}
-	return *generation, err
-}
-
-// EachTombstone calls fn for each name that [Batch.PutTombstone] has recorded, until fn returns an error.
-func (ix *Index) EachTombstone(fn func(Name) error) error {
-	return scan(ix, []byte{rowTombstone}, nil, func(row []byte, _ *uint64) (bool, error) {
-		bucket, key, err := parseBucketAndName(row)
-		if err != nil {
-			return false, err
-		}
-		version := row[len(nameKey(rowTombstone, bucket, key)):]
-		return true, fn(Name{Bucket: bucket, Key: key, Version: string(version)})
-	})
 }
 
 // SetTakeover records when the index last imported another gateway's writes. A backend with eventually consistent

@@ -19,9 +19,9 @@ func TestOtherVersionsAreNotRead(t *testing.T) {
 	testfiles.Must(t, err)
 	batch := ix.NewBatch()
 	for generation := range uint64(5) {
-		batch.MarkObject("bucket", "key", &Object{Generation: generation + 1, Version: fmt.Sprint(generation + 1)}, false, "")
+		batch.MarkObject("bucket", "key", &Object{Generation: generation + 1, Version: fmt.Sprint(generation + 1)}, false, 0)
 	}
-	batch.MarkObject("bucket", "next", &Object{Generation: 6}, false, "")
+	batch.MarkObject("bucket", "next", &Object{Generation: 6}, false, 0)
 	ix.head.HasPointers = false
 	testfiles.Must(t, errors.Join(batch.Commit(), ix.writeHead(), ix.Close()))
 

@@ -1,0 +1,257 @@
+package objects
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+
+	"go.uber.org/zap"
+	"golang.org/x/sync/errgroup"
+
+	"coffer/proxy/internal/index"
+	"coffer/seal"
+	"coffer/upstream"
+)
+
+// The files of the replica are called "s3/ID/index/base.GENERATION" and "s3/ID/index/delta.GENERATION".
+const (
+	replicaFolder = "index/"
+	baseTag       = replicaFolder + "base."
+	deltaTag      = replicaFolder + "delta."
+)
+
+// maxSurveyRounds limits how often the replica is listed again because a file has vanished.
+const maxSurveyRounds = 4
+
+func (s *Store) replicaName(f index.ReplicaFile) string {
+	if f.Base {
+		return withGeneration(s.prefix()+baseTag, f.Generation)
+	}
+	return withGeneration(s.prefix()+deltaTag, f.Generation)
+}
+
+// parseReplicaName returns the generation and the kind of a file of the replica, or false for any other name.
+func (s *Store) parseReplicaName(name string) (index.ReplicaFile, bool) {
+	if !strings.Contains(name, "/"+replicaFolder) {
+		return index.ReplicaFile{}, false
+	}
+	rest, generation, ok := cutGeneration(name)
+	f := index.ReplicaFile{Generation: generation, Base: rest == s.prefix()+baseTag}
+	return f, ok && s.replicaName(f) == name
+}
+
+// Exist reports whether the backend lists a bucket, an object or a foreign file in the store with the given ID. The replica does
+// not count, because it outlives the last bucket.
+func Exist(ctx context.Context, backend upstream.Backend, id seal.ID) (bool, error) {
+	found := errors.New("found a file")
+	prefix := upstream.ObjectsFolder(id)
+	err := backend.List(ctx, prefix, "", func(info upstream.Info) error {
+		if strings.HasPrefix(info.Name, prefix+replicaFolder) {
+			return nil
+		}
+		return found
+	})
+	if errors.Is(err, found) {
+		return true, nil
+	}
+	return false, err
+}
+
+// surveyReplica merges the files of the replica that this index has not written, and checks those that it has. It is the first
+// step of a comparison, so that a missing file counts as lost only if the replica has no tombstone for it.
+func (c *comparison) surveyReplica(ctx context.Context) error {
+	r := &c.replica
+	r.upkeep.Lock()
+	defer r.upkeep.Unlock()
+
+	m := &replicaMerge{comparison: c}
+	for round := 1; ; round++ {
+		listed, err := c.listReplica(ctx)
+		if err != nil {
+			return err
+		}
+		own, err := c.ownReplicaFiles(ctx)
+		if err != nil {
+			return err
+		}
+		if err := c.checkOwnFiles(ctx, own, listed); err != nil {
+			return err
+		}
+
+		// A predecessor deletes a file only after storing its replacement, which the next listing shows.
+		m.vanished = false
+		if err := m.mergeFiles(ctx, c.unreadFiles(listed, own)); err != nil {
+			return err
+		}
+		if !m.vanished || round == maxSurveyRounds {
+			r.surveyed = true
+			return nil
+		}
+	}
+}
+
+// listReplica returns the files of the replica by name, with their sizes in the listing.
+func (s *Store) listReplica(ctx context.Context) (map[string]index.ReplicaFile, error) {
+	listed := make(map[string]index.ReplicaFile)
+	err := s.backend.List(ctx, s.prefix()+replicaFolder, "", func(info upstream.Info) error {
+		if f, ok := s.parseReplicaName(info.Name); ok {
+			f.Size = info.Size
+			listed[info.Name] = f
+		}
+		return nil
+	})
+	return listed, err
+}
+
+// unreadFiles returns the listed files that this index has neither written nor merged, newest first. It modifies listed.
+func (s *Store) unreadFiles(listed map[string]index.ReplicaFile, own []index.ReplicaFile) (unread []index.ReplicaFile) {
+	for _, f := range own {
+		delete(listed, s.replicaName(f))
+	}
+	for name, f := range listed {
+		if _, known := s.replica.others[name]; !known {
+			unread = append(unread, f)
+		}
+	}
+	slices.SortFunc(unread, func(a, b index.ReplicaFile) int { return cmp.Compare(b.Generation, a.Generation) })
+	return unread
+}
+
+// checkOwnFiles makes the next compaction write a base if the backend has lost or damaged a file of this index.
+func (c *comparison) checkOwnFiles(ctx context.Context, own []index.ReplicaFile, listed map[string]index.ReplicaFile) error {
+	for _, f := range own {
+		name := c.replicaName(f)
+		if listed[name].Size >= f.Size && !c.opts.verify.has(name) {
+			continue
+		}
+
+		skip := func(*index.Record) error { return nil }
+		err := c.scrub(ctx, name, func(ctx context.Context) error { return c.readReplicaFile(ctx, name, skip) })
+		if missingOrDamaged(err) {
+			c.log.Warn("a file of the index on the target is missing or damaged; replacing it", zap.Error(err))
+			c.replica.broken = true
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// readReplicaFile calls fn for each record in the named file. Each record is authentic, even if the rest of the file is damaged.
+func (s *Store) readReplicaFile(ctx context.Context, name string, fn func(*index.Record) error) error {
+	body, info, err := s.backend.Get(ctx, name, 0, -1)
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+
+	source := func(context.Context, int64, int64) (io.ReadCloser, error) { return io.NopCloser(body), nil }
+	plain, err := seal.ReadStart(ctx, source, info.Size, info.Size, s.keys, name)
+	if err != nil {
+		return fmt.Errorf("%s: %w", name, err)
+	}
+	defer plain.Close()
+	return index.ReadRecords(plain, fn)
+}
+
+// replicaMerge imports files of the replica into the index.
+type replicaMerge struct {
+	*comparison
+	newestBase uint64 // the generation of the newest intact base so far
+
+	results  sync.Mutex // guards vanished and replica.others while files are read concurrently
+	vanished bool
+}
+
+// mergeFiles imports the given files, which must be sorted newest first.
+func (m *replicaMerge) mergeFiles(ctx context.Context, files []index.ReplicaFile) error {
+	for range files {
+		m.progress.addListed(replicaFolder)
+	}
+	for _, f := range files {
+		if !f.Base {
+			continue
+		}
+		intact, err := m.mergeFile(ctx, f)
+		if err != nil {
+			return err
+		}
+		if intact {
+			m.newestBase = max(m.newestBase, f.Generation)
+		}
+	}
+
+	deltas, ctx := errgroup.WithContext(ctx)
+	deltas.SetLimit(backgroundWorkers)
+	for _, f := range files {
+		if !f.Base {
+			deltas.Go(func() error {
+				_, err := m.mergeFile(ctx, f)
+				return err
+			})
+		}
+	}
+	return deltas.Wait()
+}
+
+// mergeFile imports the records of f, and reports whether all of f was there and intact.
+//
+// Tombstones are true forever, so it takes them from any file. It takes rows only during a takeover, and not from before the newest
+// base, which may have dropped their tombstones.
+func (m *replicaMerge) mergeFile(ctx context.Context, f index.ReplicaFile) (intact bool, err error) {
+	defer m.progress.addDone(1)
+	name := m.replicaName(f)
+	withRows := m.opts.takeover && f.Generation > m.newestBase
+	err = m.readOrRepair(ctx, func(ctx context.Context) error {
+		return m.readReplicaFile(ctx, name, func(r *index.Record) error {
+			if !withRows {
+				r.Object = nil
+			}
+			return m.mergeRecord(ctx, r)
+		})
+	})
+	if err == nil {
+		// The next base needs a higher generation than this file, even if the claim was lost.
+		err = m.observe(ctx, f.Generation)
+	}
+
+	m.results.Lock()
+	defer m.results.Unlock()
+	switch {
+	case errors.Is(err, upstream.ErrNotExist):
+		m.vanished = true
+		return false, nil
+	case isDamage(err):
+		m.log.Warn("a file of the index on the target is damaged, so deleted objects may be reported as lost", zap.Error(err))
+	case err != nil:
+		return false, err
+	}
+	m.replica.others[name] = false
+	return err == nil, nil
+}
+
+// mergeRecord imports r, and notes if it vouches for the existence of its version.
+func (m *replicaMerge) mergeRecord(ctx context.Context, r *index.Record) error {
+	if r.Object == nil && r.DeletedUpTo == 0 {
+		return nil
+	}
+	if err := m.observe(ctx, r.LastGeneration()); err != nil {
+		return err
+	}
+	unlock, err := m.lockKey(ctx, r.Bucket, r.Key)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+
+	hasLiveRow, err := m.index.Import(r)
+	if hasLiveRow {
+		m.opts.unvouched.remove(r.Name)
+	}
+	return err
+}
