@@ -132,7 +132,6 @@ func (b *Batch) CommitNoSync() error { return b.finish(pebble.NoSync) }
 // finish commits the batch. On success, the writes passed to [Batch.Resolve] no longer count as unresolved.
 func (b *Batch) finish(options *pebble.WriteOptions) error {
 	defer b.batch.Close()
-	defer b.index.exitOnDiskPanic()
 	if err := b.commitWithJournal(options); err != nil {
 		return err
 	}

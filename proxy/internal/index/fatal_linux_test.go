@@ -11,8 +11,8 @@ import (
 	"coffer/test/testfiles"
 )
 
-// A disk that refuses writes ends the process with one line that names it. Pebble reports the failure of a synced write
-// through its logger, and that of an unsynced one by a panic in a later write.
+// A disk that refuses writes ends the process with one line that names it. An unsynced write fails only later,
+// in the background.
 func TestFailedWriteExits(t *testing.T) {
 	const dirVariable = "INDEX_TEST_DIR"
 	for name, commit := range map[string]func(*Batch) error{"synced": (*Batch).Commit, "unsynced": (*Batch).CommitNoSync} {

@@ -172,7 +172,6 @@ func (ix *Index) readHead(store seal.ID) error {
 
 	ix.head = head{Format: format, RepositoryID: store}
 	rand.Read(ix.head.Salt[:])
-	defer ix.exitOnDiskPanic()
 	if err := ix.db.DeleteRange([]byte{0}, []byte{0xff}, pebble.NoSync); err != nil {
 		return fmt.Errorf("clearing the index: %w", err)
 	}
@@ -194,7 +193,10 @@ func (ix *Index) openDB() error {
 	cache := pebble.NewCache(16 << 20)
 	defer cache.Unref()
 
-	ix.db, err = pebble.Open(ix.path, ix.options(lock, cache))
+	disk := &exitingFS{FS: vfs.Default, dir: ix.path}
+	defer disk.isOpen.Store(true)
+
+	ix.db, err = pebble.Open(ix.path, ix.options(disk, lock, cache))
 	if err == nil || isSystemError(err) {
 		return err
 	}
@@ -203,7 +205,7 @@ func (ix *Index) openDB() error {
 	if err := ix.removeFiles(); err != nil {
 		return err
 	}
-	ix.db, err = pebble.Open(ix.path, ix.options(lock, cache))
+	ix.db, err = pebble.Open(ix.path, ix.options(disk, lock, cache))
 	return err
 }
 
@@ -212,8 +214,9 @@ func (ix *Index) openDB() error {
 const diskFormat = pebble.FormatValueSeparation
 
 // options returns the options of the database. Its memtables count towards the cache.
-func (ix *Index) options(lock *pebble.Lock, cache *pebble.Cache) *pebble.Options {
+func (ix *Index) options(disk vfs.FS, lock *pebble.Lock, cache *pebble.Cache) *pebble.Options {
 	return &pebble.Options{
+		FS:                 disk,
 		Cache:              cache,
 		MemTableSize:       4 << 20,
 		MaxOpenFiles:       256,
@@ -262,7 +265,6 @@ func (ix *Index) writeHead() error {
 	if err != nil {
 		return err
 	}
-	defer ix.exitOnDiskPanic()
 	return ix.db.Set(headKey, raw, pebble.Sync)
 }
 
