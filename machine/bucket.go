@@ -42,6 +42,9 @@ func CheckBucketName(name string) error {
 func (t *Target) saveBucket(
 	ctx context.Context, repo *backup.Repo, f config.Folder, o backup.BackupOptions,
 ) (*snapshot.Snapshot, report.Report, error) {
+	if err := t.Machine.checkNotRestoring(f); err != nil {
+		return nil, report.Report{}, err
+	}
 	source, err := bucket.Open(ctx, t.Machine.Settings.S3, f.Bucket)
 	if err != nil {
 		return nil, report.Report{}, err

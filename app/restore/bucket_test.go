@@ -10,6 +10,7 @@ import (
 
 	"coffer/app/cli"
 	"coffer/test/clitest"
+	"coffer/test/need"
 )
 
 // bucketUser is a user with a bucket whose objects "a", "b" and "dir/c" are in the backup with the ID good.
@@ -190,6 +191,35 @@ func TestBucketUndo(t *testing.T) {
 	p.Coffer(cli.ExitOK, "restore", p.Path("files/letter"))
 	p.Coffer(cli.ExitOK, "restore", "--undo")
 	p.WantFile("files/letter", "newer")
+}
+
+// The restore of a deleted bucket creates it, which starts its backups again. They must not save it half restored.
+func TestNoBackupDuringBucketRestore(t *testing.T) {
+	need.Slow(t)
+	p := newBucketUser(t)
+	for i := range 100 {
+		p.app.Put(fmt.Sprint(i), "content")
+	}
+	p.backUp()
+	want := p.app.Contents()
+
+	unlock, err := p.Open().LockBucketForRestore(t.Context(), "app")
+	p.Check(err)
+	p.WantOutput("/s3/app is being restored", cli.ExitFailed, "backup", "/s3/app")
+	unlock()
+
+	for key := range want {
+		p.app.Delete(key)
+	}
+	p.Check(p.app.RemoveBucket(t.Context(), p.app.Name))
+	p.Coffer(cli.ExitOK, "pause", "off")
+	p.Coffer(cli.ExitOK, "restore", "/s3/app")
+	p.wantObjects(want)
+
+	p.Coffer(cli.ExitOK, "backup", "/s3/app")
+	if history := p.Coffer(cli.ExitOK, "history", "/s3/app"); strings.Contains(history, "deleted") {
+		t.Errorf("a backup has only part of the bucket:\n%s", history)
+	}
 }
 
 // A bucket gets the alerts of a folder, and their advice works.

@@ -26,6 +26,9 @@ func LockShared(path string) (unlock func(), err error) {
 	return open(path, mode{wait: true, shared: true})
 }
 
+// TryLockShared is like [TryLock] but takes a shared lock.
+func TryLockShared(path string) (unlock func(), err error) { return open(path, mode{shared: true}) }
+
 // Create creates the file at path unless it exists, so that it can be locked once the disk is full.
 func Create(path string) error {
 	f, err := openOrCreate(path)

@@ -260,6 +260,12 @@ func (cat *Catalog) restoreBucket(ctx context.Context, f config.Folder, plan Pla
 		}
 	}
 	if b.HasWork() {
+		unlock, err := cat.Machine.LockBucketForRestore(ctx, f.Bucket)
+		if err != nil {
+			return RestoreResult{}, err
+		}
+		defer unlock()
+
 		if err := recordBucketRestore(cat.Machine, bucketUndo{Path: o.Path, SavedIn: result.SavedIn, IsDir: p.Entry.Dir()}); err != nil {
 			cat.Machine.Log.Warn("an undo would not mention this restore", zap.Error(err))
 		}
