@@ -393,6 +393,10 @@ func folderProblems(st *Status, f *FolderStatus, now time.Time) (all problem.Lis
 				action.ListUnreadable.For(f.Name)),
 		}
 
+		if f.settings.Bucket != "" {
+			p.Hint = advice.Do("The S3 gateway may have lost these objects. To list them", action.CheckQuickly)
+		}
+
 		// A locked file is saved when its program ends, so the user need not act.
 		if f.inUse == f.Unreadable {
 			p.Severity = problem.Warning
