@@ -8,6 +8,7 @@ import (
 
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
+	"coffer/internal/secret"
 	"coffer/internal/strength"
 	"coffer/keyring"
 	"coffer/seal"
@@ -72,7 +73,7 @@ var errorCodes = []struct {
 	code Code
 }{
 	{keyring.ErrPaper, ErrInput},
-	{strength.ErrOuterSpace, ErrInput},
+	{secret.ErrOuterSpace, ErrInput},
 	{strength.ErrWeak, ErrWeakPassword},
 	{keyring.ErrNotSetUp, ErrNoBackup},
 	{client.ErrDailyLimit, ErrOffline},

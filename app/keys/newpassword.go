@@ -7,6 +7,7 @@ import (
 	"coffer/app/op"
 	"coffer/internal/ask"
 	"coffer/internal/errhint"
+	"coffer/internal/secret"
 	"coffer/internal/strength"
 	"coffer/keyring"
 	"coffer/vault/client"
@@ -21,7 +22,7 @@ func checkNewPassword(password string, singleServer bool, personal ...string) er
 	}
 
 	switch {
-	case errors.Is(err, strength.ErrOuterSpace):
+	case errors.Is(err, secret.ErrOuterSpace):
 		return errhint.With(err, "Remove the space, because you would not see that it is needed.")
 	case errors.Is(err, strength.ErrWeak) && singleServer:
 		return errhint.With(err, "Use the six words that coffer suggests when it asks for a password, "+

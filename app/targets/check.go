@@ -288,7 +288,9 @@ func checkObjects(ctx context.Context, s *op.Session, m *machine.Machine, o Chec
 	}
 
 	op.TellEach(s, damage.Lost, func(name string) { s.Warn("%q is lost or damaged", name) })
-	op.TellEach(s, damage.Foreign, func(name string) { s.Warn("The file %q is damaged or not from coffer, or its object was deleted", name) })
+	op.TellEach(s, damage.Foreign, func(name string) {
+		s.Warn("The file %q is damaged or not from coffer, or its object was deleted", name)
+	})
 	return damage, errhint.Advise(errObjectsLost,
 		advice.Do("Upload them again, or restore them from a backup of their bucket", action.Restore.For("/s3/BUCKET")).
 			Do("To delete them, or recreate them if they are delete markers", action.GiveUpDamaged))

@@ -4,9 +4,10 @@ package strength
 import (
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/trustelem/zxcvbn"
+
+	"coffer/internal/secret"
 )
 
 // Password requirements, which rule out passwords that can be guessed in ten attempts. The vault's guess limit does
@@ -26,21 +27,15 @@ const (
 // ErrWeak means that a password is too easy to guess.
 var ErrWeak = errors.New("the password is too easy to guess")
 
-// ErrOuterSpace means that a new password has a space that its owner cannot see, and would not type again.
-var ErrOuterSpace = errors.New("the password begins or ends with a space")
-
-// HasOuterSpace reports whether password begins or ends with white space.
-func HasOuterSpace(password string) bool { return password != strings.TrimSpace(password) }
-
 // Check returns [ErrWeak] if the password is easy to guess: short, common, or made of common words, patterns or the
 // given personal words, such as the names of the user and the machine. Check first applies the normalize function to
-// the password. That function must match the normalization used by the vault. It also refuses [ErrOuterSpace].
+// the password. That function must match the normalization used by the vault. It also refuses [secret.ErrOuterSpace].
 func Check(password string, normalize func(string) (string, error), personal ...string) error {
 	if password == "" {
 		return ErrWeak
 	}
-	if HasOuterSpace(password) {
-		return ErrOuterSpace
+	if secret.HasOuterSpace(password) {
+		return secret.ErrOuterSpace
 	}
 	password, err := normalize(password)
 	if err != nil {

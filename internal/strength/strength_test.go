@@ -4,6 +4,8 @@ import (
 	"errors"
 	"strings"
 	"testing"
+
+	"coffer/internal/secret"
 )
 
 func unchanged(password string) (string, error) { return password, nil }
@@ -44,7 +46,7 @@ func TestGeneratedPasswordsPass(t *testing.T) {
 func TestOuterSpace(t *testing.T) {
 	const good = "walrus pelican lantern otter"
 	for _, password := range []string{good + " ", " " + good, good + "\t", good + "\u00a0", "\u3000" + good} {
-		if err := Check(password, unchanged); !errors.Is(err, ErrOuterSpace) {
+		if err := Check(password, unchanged); !errors.Is(err, secret.ErrOuterSpace) {
 			t.Errorf("%q: got %v", password, err)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"coffer/internal/ask"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
-	"coffer/internal/strength"
+	"coffer/internal/secret"
 	"coffer/keyring"
 	"coffer/seal"
 	"coffer/vault/client"
@@ -177,9 +177,9 @@ func (d *Dialog) AskPassword(ctx context.Context) ([]seal.Key, error) {
 			return d.askPaper(ctx, answer[0])
 		}
 
-		if strength.HasOuterSpace(answer[0]) && answer[0] != questioned {
+		if secret.HasOuterSpace(answer[0]) && answer[0] != questioned {
 			questioned = answer[0]
-			mistake = errhint.With(strength.ErrOuterSpace,
+			mistake = errhint.With(secret.ErrOuterSpace,
 				"No try was counted. Type it without the space, or the same way again if the space is part of it.")
 			continue
 		}
@@ -197,10 +197,10 @@ func (d *Dialog) AskPassword(ctx context.Context) ([]seal.Key, error) {
 // WarnOfOuterSpace warns if a password that is about to be tried begins or ends with a space. It is not trimmed, because a
 // password from 1.0.0-rc.5 may have one.
 func WarnOfOuterSpace(to ask.Frontend, password string) {
-	if strength.HasOuterSpace(password) {
+	if secret.HasOuterSpace(password) {
 		to.Tell(ask.Message{
 			Tone: ask.Warning,
-			Text: human.Sentence(strength.ErrOuterSpace.Error()),
+			Text: human.Sentence(secret.ErrOuterSpace.Error()),
 			Hint: advice.Say("coffer tries it with the space. If that is not part of your password, remove it."),
 		})
 	}
