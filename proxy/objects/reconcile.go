@@ -330,7 +330,7 @@ func (s *survey) explainsMissingFile(unvouched bool) bool {
 func (s *Store) dropDeleted(loc location, o *index.Object) error {
 	c := s.index.NewBatch()
 	c.DropObject(loc.bucket, loc.key, o)
-	t := s.tombstoneForMissing(o.Generation, o.Deleting)
+	t := s.tombstoneForMissing(o.LastWrite(), o.Deleting)
 	t.Imported = t.Imported || o.Imported
 	c.PutTombstone(loc.Name(), t)
 	return c.Commit()
@@ -384,8 +384,8 @@ func (s *Store) addOwnTombstone(c *index.Batch, loc location) {
 	c.PutTombstone(loc.Name(), index.Tombstone{Generation: s.index.LastGeneration(), Time: time.Now().Unix()})
 }
 
-// tombstoneForMissing returns the tombstone for the version with the given generation, whose file is missing. ownDeletion means
-// that this gateway has requested its deletion, without learning the result.
+// tombstoneForMissing returns the tombstone for a missing file that was complete at the given generation. ownDeletion means that
+// this gateway has requested its deletion, without learning the result.
 func (s *Store) tombstoneForMissing(generation uint64, ownDeletion bool) index.Tombstone {
 	t := index.Tombstone{Time: time.Now().Unix(), Imported: !ownDeletion}
 	switch {

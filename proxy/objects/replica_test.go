@@ -341,3 +341,21 @@ func TestLateDeletionReachesReplica(t *testing.T) {
 	s.loseMachine()
 	s.expect("on the next machine", ", lost:")
 }
+
+// A version keeps its generation when it gets a new file, so the tombstone of an interrupted deletion must cover that of the file.
+func TestInterruptedDeletionOfRewrittenFile(t *testing.T) {
+	s, ctx := newReplicatedStore(t, ""), t.Context()
+	s.must(s.put("key", nil))
+	s.openInEpoch(s.config.Dir, 2, 2)
+	s.must(s.setTags(s.find("key"), "a=b"))
+	s.Maintain(ctx)
+
+	s.faults.Add(faulty.Fault{Op: faulty.Delete, After: true, Err: upstream.ErrUnavailable})
+	if _, err := s.Delete(ctx, DeleteRequest{Bucket: "bucket", Key: "key"}); err == nil {
+		t.Fatal("the deletion has succeeded")
+	}
+	s.faults.Reset()
+	s.must(s.storeDelta(ctx))
+	s.loseMachine()
+	s.expect("on the next machine", ", lost:")
+}
