@@ -105,18 +105,36 @@ func (s *Store) storeDelta(ctx context.Context) (err error) {
 	return s.recordReplicaFile(f, nil)
 }
 
-// putDelta uploads the delta f from memory, so that the backend can repeat the request.
+// putDelta uploads the delta f from memory, so that the backend can repeat the request. It streams a large one, such as that of
+// a move, which has the whole index.
 func (s *Store) putDelta(ctx context.Context, f *index.ReplicaFile) error {
 	if err := s.epoch.confirm(ctx, toWrite); err != nil {
 		return err
 	}
-	var sealed bytes.Buffer
-	if err := s.sealReplicaFile(&sealed, f, 0); err != nil {
+	var sealed smallFile
+	err := s.sealReplicaFile(&sealed, f, 0)
+	if errors.Is(err, errNotSmall) {
+		return s.streamReplicaFile(ctx, f, 0)
+	}
+	if err != nil {
 		return err
 	}
-	f.Size = int64(sealed.Len())
-	_, err := s.backend.Put(ctx, s.replicaName(*f), bytes.NewReader(sealed.Bytes()), f.Size, upstream.PutOptions{})
+	f.Size = int64(len(sealed))
+	_, err = s.backend.Put(ctx, s.replicaName(*f), bytes.NewReader(sealed), f.Size, upstream.PutOptions{})
 	return err
+}
+
+// smallFile is a buffer that refuses to grow beyond maxSmallObject.
+type smallFile []byte
+
+var errNotSmall = errors.New("the file is too large for its buffer")
+
+func (f *smallFile) Write(p []byte) (int, error) {
+	if len(*f)+len(p) > maxSmallObject {
+		return 0, errNotSmall
+	}
+	*f = append(*f, p...)
+	return len(p), nil
 }
 
 // streamReplicaFile uploads f, which may be too large for the memory. See [index.Index.Export] for expired.

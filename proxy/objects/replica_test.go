@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -358,4 +359,34 @@ func TestInterruptedDeletionOfRewrittenFile(t *testing.T) {
 	s.must(s.storeDelta(ctx))
 	s.loseMachine()
 	s.expect("on the next machine", ", lost:")
+}
+
+// streamsOnly is a backend that refuses uploads from memory.
+type streamsOnly struct{ upstream.ObjectBackend }
+
+func (b streamsOnly) Put(
+	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
+) (upstream.Info, error) {
+	if size >= 0 {
+		return upstream.Info{}, fmt.Errorf("%d bytes were buffered", size)
+	}
+	return b.ObjectBackend.Put(ctx, name, body, size, o)
+}
+
+// A delta can be as large as the index, so it must not have to fit in memory.
+func TestLargeDeltaIsStreamed(t *testing.T) {
+	s := newReplicatedStore(t, "")
+	s.must(s.put("key", nil))
+	row := s.find("key").Object
+	row.Meta = map[string]string{"padding": strings.Repeat("x", maxSmallObject)}
+	batch := s.index.NewBatch()
+	batch.UpdateObject("bucket", "key", row)
+	s.must(batch.Commit())
+
+	s.backend = streamsOnly{s.faults}
+	s.must(s.storeDelta(t.Context()))
+	s.loseMachine()
+	if got := len(s.find("key").Object.Meta["padding"]); got != maxSmallObject {
+		t.Errorf("the next machine has %d bytes of the row's metadata", got)
+	}
 }
