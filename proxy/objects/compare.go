@@ -583,6 +583,13 @@ func (s *Store) giveUp(ctx context.Context, loc location) error {
 	if old == nil || !old.Lost {
 		return nil
 	}
+
+	// The previous gateway may have replaced the file by one that is not listed yet, which a tombstone would cover.
+	if old.Imported {
+		if err := s.refuseStaleListing(); err != nil {
+			return err
+		}
+	}
 	if !old.DeleteMarker {
 		return s.deleteVersion(ctx, loc)
 	}

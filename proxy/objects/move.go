@@ -43,12 +43,8 @@ type Progress struct {
 //
 // The caller must keep other writers out of both stores. Calls to progress are serialized.
 func (s *Store) CopyTo(ctx context.Context, dst *Store, progress func(Progress)) error {
-	takeover, err := s.index.Takeover()
-	if err != nil {
+	if err := s.refuseStaleListing(); err != nil {
 		return err
-	}
-	if s.backend.EventuallyConsistent() && time.Since(takeover).Abs() < MaxBackendLag {
-		return ErrStaleListing
 	}
 	if err := s.CheckIntact(ctx); err != nil {
 		return err
@@ -65,11 +61,11 @@ func (s *Store) CopyTo(ctx context.Context, dst *Store, progress func(Progress))
 		return err
 	}
 
-	var done Progress
-	done.AllVersions, done.AllBytes, err = s.Size(All)
+	versions, size, err := s.Size(All)
 	if err != nil {
 		return err
 	}
+	done := Progress{AllVersions: versions, AllBytes: size}
 	if err := s.mirror(ctx, dst, done, progress); err != nil {
 		return err
 	}

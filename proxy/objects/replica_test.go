@@ -390,3 +390,24 @@ func TestLargeDeltaIsStreamed(t *testing.T) {
 		t.Errorf("the next machine has %d bytes of the row's metadata", got)
 	}
 }
+
+// An object seems lost if a drive does not yet list the file that has replaced the one in the replica. That must not cost the write.
+func TestGiveUpWaitsForListing(t *testing.T) {
+	s, drive := newDelayingStore(t)
+	s.openInEpoch(s.config.Dir, 1, 1)
+	s.must(s.put("key", []byte("old")))
+	s.Maintain(t.Context())
+	drive.hidden = make(map[string]bool)
+	s.must(s.put("key", []byte("new")))
+
+	s.loseMachine()
+	s.expect("at first", "key, lost: key")
+	if err := s.GiveUp(t.Context()); !errors.Is(err, ErrStaleListing) {
+		t.Errorf("giving up returns %v", err)
+	}
+	clear(drive.hidden)
+	s.must(s.CheckIntact(t.Context()))
+	if got := s.get("key"); string(got) != "new" {
+		t.Errorf("the object is %q", got)
+	}
+}

@@ -2,12 +2,13 @@ package objects
 
 import (
 	"context"
+	"time"
 
 	"coffer/proxy/internal/index"
 )
 
 // takeOver updates a new or stale index from the backend. Recent writes by other gateways may not be listed yet. If
-// such writes are possible, it records the time, so that [Store.CopyTo] knows when listings can be trusted.
+// such writes are possible, it records the time, so that [Store.refuseStaleListing] knows when to trust listings.
 func (s *Store) takeOver(ctx context.Context, progress *Rebuild) error {
 	// In the first epoch, nobody else can have written anything.
 	if s.epoch.number > 1 {
@@ -39,6 +40,15 @@ func (s *Store) takeOver(ctx context.Context, progress *Rebuild) error {
 		return err
 	}
 	return s.compare(ctx, reconcileOptions{takeover: true, unvouched: unvouched}, progress)
+}
+
+// refuseStaleListing returns [ErrStaleListing] while listings may lack the last writes of another gateway.
+func (s *Store) refuseStaleListing() error {
+	takeover, err := s.index.Takeover()
+	if err == nil && s.backend.EventuallyConsistent() && time.Since(takeover).Abs() < MaxBackendLag {
+		return ErrStaleListing
+	}
+	return err
 }
 
 // pinFailedDeletions turns the intents of interrupted deletions into marks on the rows that they were meant for. Resolved after
