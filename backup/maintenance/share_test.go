@@ -12,6 +12,7 @@ import (
 	"coffer/backup/internal/store"
 	"coffer/backup/maintenance"
 	"coffer/backup/snapshot"
+	"coffer/test/testfiles"
 	"coffer/upstream"
 )
 
@@ -52,7 +53,7 @@ func forgetNewBackup(t *testing.T, f *backuptest.Fixture) {
 	f.Write("file", backuptest.Random(1, 20<<10))
 	s, _ := f.Backup()
 	_, err := f.Repo.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{s.ID}})
-	must(t, err)
+	testfiles.Must(t, err)
 }
 
 func TestShareKeepsUnlistedBackupOfOtherMachine(t *testing.T) {
