@@ -40,9 +40,10 @@ export GOLANGCI_LINT_CACHE := $(CURDIR)/.cache/golangci-lint
 
 PACKAGES ?= ./...
 
-# "make test" covers the three parts and the built programs. It leaves the packages above them to CI, because each of their
-# tests links most of coffer.
-CORE := ./test/e2e ./vault/... ./upstream/... ./proxy/... ./backup/... ./daemon ./hsm/... ./keyring/... ./raftstore/... ./seal/...
+# "make test" covers the core of the three parts, and the built programs. It leaves the other packages to CI, above all those
+# whose tests link most of coffer.
+CORE := ./test/e2e ./vault/node ./vault/internal/ledger ./vault/ppss ./hsm ./raftstore ./upstream/s3 ./upstream/folder \
+  ./proxy/... ./daemon ./backup ./backup/maintenance ./backup/restore ./backup/snapshot ./keyring ./seal
 
 PREFIX ?= /usr/local
 
