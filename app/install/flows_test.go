@@ -5,7 +5,6 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
-	"time"
 
 	"coffer/app/apptest"
 	"coffer/app/restore"
@@ -42,7 +41,7 @@ func TestRecoveryAfterTheftStoppedAtNewKey(t *testing.T) {
 	_, targetDir, key := apptest.SetUp(t)
 	answers := apptest.WithSheet(key)
 	answers["stolen?"] = apptest.Pick("Yes")
-	answers["When did you last have it?"] = apptest.Enter(time.Now().AddDate(0, 0, 1).Format(time.DateOnly), "")
+	answers["When did you last have it?"] = apptest.Enter("today", "")
 	answers["Make your recovery sheet"] = apptest.Cancel
 
 	c, result := apptest.RecoverFrom(t, targetDir, context.Canceled, answers)

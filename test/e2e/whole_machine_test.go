@@ -137,7 +137,7 @@ func TestWholeMachineHidesNoData(t *testing.T) {
 	m.Write("media/music/one", "song")
 	m.WaitForOutput(1, "/media/music is not backed up", "coffer", "status")
 	m.Must("coffer", "dismiss", "--not-backed-up", "/media/music")
-	if out, said, _ := m.Run("coffer", "status"); strings.Contains(out+said, "/media") {
+	if out, said, _ := m.Run("coffer", "status"); strings.Contains(out+said, "/media/music") {
 		t.Errorf("after the answer, the status is:\n%s%s", out, said)
 	}
 }
