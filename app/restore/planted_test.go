@@ -30,9 +30,9 @@ func TestRootFollowsNoPlantedLink(t *testing.T) {
 	p.WantOutput(refusal, cli.ExitFailed, "backup", p.Path("ben/note"))
 	p.WantOutput(refusal, cli.ExitFailed, "restore", documents)
 	p.WantOutput(refusal, cli.ExitFailed, "restore", p.Path("ben/note"), "--to", documents)
-	p.Sh("ln -s ../etc ben/other")
+	p.Sh("ln -s ../etc ben/other; mkdir var; ln -s ../var ben/disk")
 	p.WantOutput(refusal, cli.ExitFailed, "add", p.Path("ben/other"))
-	p.WantOutput(refusal, cli.ExitFailed, "target", "add", p.Path("ben/other"))
+	p.WantOutput(refusal, cli.ExitFailed, "target", "add", p.Path("ben/disk"))
 	p.WantOutput(refusal, cli.ExitFailed, "key", "print", "--output", documents+"/key.pdf")
 
 	next := clitest.NewUser(t)
