@@ -469,6 +469,12 @@ func recoverContainer(
 		}
 		s.Warn("%s", gap.Text)
 	}
+
+	// A container would go on to serve old data, and nobody reads the log of one that runs.
+	if takeover.MovedAway {
+		return errhint.Advise(errors.New("the backups have moved to another place"),
+			advice.Say("Put that place into "+TargetsVariable+".").Do("If it is lost", action.RecoverContainer))
+	}
 	s.Note("The volume was empty, so the settings come from the last backup.")
 	suggestJoiningVault(s, m)
 

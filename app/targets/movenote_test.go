@@ -10,8 +10,11 @@ import (
 
 	"coffer/app/apptest"
 	"coffer/app/install"
+	"coffer/app/targets"
 	"coffer/backup/report"
 	"coffer/internal/action"
+	"coffer/keyring"
+	"coffer/seal"
 	"coffer/test/need"
 	"coffer/test/testfiles"
 )
@@ -64,6 +67,39 @@ func TestRecoveryFromReplacedTargetNamesNewPlace(t *testing.T) {
 			m.CheckLetter("draft")
 		})
 	}
+}
+
+func TestContainerRefusesReplacedTarget(t *testing.T) {
+	need.Slow(t)
+	old, bigger := newFolder(t, "old"), newFolder(t, "bigger")
+	m := apptest.NewMachine(t)
+	m.Write("letter", "")
+	t.Setenv("COFFER_FOLDERS", m.Doc(""))
+	key := keyring.PaperText(seal.NewKey())
+	settingsFor := func(m *apptest.Machine, target string) *install.ContainerSettings {
+		t.Setenv(install.TargetsVariable, target)
+		t.Setenv("COFFER_PAPER_KEY", key)
+		c, err := install.ReadContainerSettings(m.Unattended(), targets.Login{})
+		testfiles.Must(t, err)
+		return &c
+	}
+	start := func(m *apptest.Machine, target string) error {
+		_, err := install.ApplyContainerSettings(t.Context(), m.Unattended(), settingsFor(m, target))
+		return err
+	}
+
+	testfiles.Must(t, install.ConfirmEmpty(t.Context(), m.Unattended(), *settingsFor(m, old), []string{old}))
+	testfiles.Must(t, start(m, old))
+	m.SaveLetter("draft")
+	mustMoveTo(m, bigger)
+	m.SaveLetter("final")
+
+	// The refusal leaves nothing behind that keeps the same volume from starting at the new place.
+	next := apptest.NewMachine(t)
+	if err := start(next, old); err == nil || !strings.Contains(err.Error(), "have moved") {
+		t.Errorf("at the old place, the start ends with %v", err)
+	}
+	testfiles.Must(t, start(next, bigger))
 }
 
 func TestMoveNoteLapsesAfterReturn(t *testing.T) {

@@ -26,6 +26,7 @@ func (s *Search) movedGaps(ctx context.Context, plan *Plan) (gaps []report.Gap) 
 			continue
 		}
 
+		plan.MovedAway = true
 		gaps = append(gaps, report.Gap{
 			Kind: report.Offline,
 			Text: fmt.Sprintf("Your backups moved away from %q (%s), so newer files may be at the new place: %.300s",

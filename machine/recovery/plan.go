@@ -33,6 +33,9 @@ type Plan struct {
 	Gaps        []report.Gap // why backups may be missing, although the configured targets do not show it
 	ListingGaps []report.Gap // configured targets that are offline or damaged; a restore finds these gaps itself
 
+	// MovedAway means that one of the Gaps names a place to which the backups have moved.
+	MovedAway bool
+
 	// LostEndpointKeys are the access keys of the S3 gateway that were dropped, because their secrets are unknown. A backup
 	// has no secrets while its key is being replaced.
 	LostEndpointKeys []string
