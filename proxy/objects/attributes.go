@@ -72,7 +72,9 @@ func (s *Store) putAttributes(ctx context.Context, loc location, old *index.Obje
 	if err != nil {
 		return nil, err
 	}
-	a.Bucket, a.Key, a.Generation = loc.bucket, loc.key, old.Generation
+	a.Bucket = loc.bucket
+	a.Key = loc.key
+	a.Generation = old.Generation
 	plain, err := a.Marshal()
 	if err != nil {
 		return nil, fmt.Errorf("encoding attributes: %w", err)
