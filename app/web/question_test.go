@@ -68,10 +68,10 @@ func TestMakeRoomInChromium(t *testing.T) {
 	full := plugInFor(t, testuser.PlugIn, "Elements")
 	plugInFor(t, testuser.PlugInAnother, "Bigger")
 	c := newTestMachine(t)
-	c.Sh(`mkdir -p "Pictures/Summer 2023" Pictures/Garden Documents; echo "Dear Anna" >Documents/letter
+	c.Sh(`mkdir -p .cache "Pictures/Summer 2023" Pictures/Garden Documents; echo "Dear Anna" >Documents/letter
 		for n in $(seq 40 45); do head -c 900K /dev/urandom >"Pictures/Summer 2023/IMG_20$n.jpg"; done
 		for n in $(seq 10 29); do head -c 500K /dev/urandom >"Pictures/Garden/IMG_31$n.jpg"; done`)
-	c.Must("coffer", "setup", "--yes", "--target", full.Path, "--paper-key", filepath.Join(t.TempDir(), "key"))
+	c.Must("coffer", "setup", "--yes", "--target", full.Path, "--paper-key", c.Path(".cache/key"))
 	c.Sh(`coffer backup; rm -r "Pictures/Summer 2023"; coffer backup`)
 	c.Sh("cat /dev/zero >" + full.Path + "/other || head -c 4M /dev/urandom >Documents/scan; ! coffer backup")
 
