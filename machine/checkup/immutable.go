@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"coffer/internal/action"
@@ -40,7 +41,7 @@ func Locks(m *machine.Machine) (found problem.List) {
 		last := &found[len(found)-1]
 		last.Target = t.Name
 		if known && t.State().ConfirmedLock.MinIO {
-			last.Text += ". " + machine.MinIOCaveat
+			last.Text = strings.TrimSuffix(last.Text, ".") + ". " + machine.MinIOCaveat
 		}
 	}
 	return found
