@@ -474,6 +474,9 @@ func TestCompactionSurvivesShortTasks(t *testing.T) {
 	defer func(step int64) { compactionStep = step }(compactionStep)
 	compactionStep = 300_000
 
+	// The later exports take hardly any space, but are no sharp drop, which would keep the last snapshot from before.
+	later := strings.Repeat("later", 40_000)
+
 	withFakeClock(t, func(t *testing.T) {
 		drive := newCloud()
 		p, _ := firstPhone(t, drive, nil)
@@ -485,9 +488,9 @@ func TestCompactionSurvivesShortTasks(t *testing.T) {
 
 		// The next check will be the first one after these snapshots have expired.
 		time.Sleep(day)
-		must(t, p.backUpChat("later"))
+		must(t, p.backUpChat(later))
 		time.Sleep(10 * day)
-		must(t, p.backUpChat("later"))
+		must(t, p.backUpChat(later))
 
 		metered := &meteredDrive{cloud: drive}
 		p.switchTo(metered)
@@ -501,11 +504,11 @@ func TestCompactionSurvivesShortTasks(t *testing.T) {
 		for range 8 {
 			time.Sleep(day)
 			metered.up.Store(0)
-			if err := p.backUpChat("later"); err != nil {
+			if err := p.backUpChat(later); err != nil {
 				wantCode(t, err, ErrDenied)
 			}
 		}
-		must(t, p.backUpChat("later"))
+		must(t, p.backUpChat(later))
 		if size := drive.named(backuptest.PackDir)[0].Size; size > 200_000 {
 			t.Errorf("a pack of %d bytes is left", size)
 		}

@@ -122,7 +122,7 @@ func TestDatabaseServers(t *testing.T) {
 			m.Sh(c.sql + " " + c.user + " <<'END'\n" + c.shop + "\nEND")
 
 			m.checkDumpOffer(c.name)
-			m.wantOutput("coffer status || :", "~/src/db is a "+c.name+" server. Copies of its files may not work.", "coffer add "+m.Path("src/db"))
+			m.wantOutput("coffer status || :", "~/src/db is a "+c.name+" server. Copies of its files may not work.", "coffer add ~/src/db")
 			m.wantOutput("coffer add src/db", "so coffer saves a dump.\n  Test run: ")
 			if got := m.wantOutput("coffer status || coffer add src || :", "already backed up"); strings.Contains(got, "its files") {
 				t.Errorf("with a dump: %s", got)
