@@ -105,3 +105,14 @@ func (m *systemdMachine) property(unit, name string) string {
 	m.T.Helper()
 	return strings.TrimSpace(m.Must("systemctl", "show", "--value", "-p", name, unit))
 }
+
+// wantSaid runs a script, which must print all of want.
+func wantSaid(m *testuser.Machine, script string, want ...string) {
+	m.T.Helper()
+	said := m.Sh("exec 2>&1; " + script)
+	for _, text := range want {
+		if !strings.Contains(said, text) {
+			m.T.Errorf("no %q in\n%s", text, said)
+		}
+	}
+}

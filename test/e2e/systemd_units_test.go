@@ -64,17 +64,6 @@ func checkHookProcesses(m *testuser.Machine, dir, flags string) {
 	}
 }
 
-// wantSaid runs a script, which must print all of want.
-func wantSaid(m *testuser.Machine, script string, want ...string) {
-	m.T.Helper()
-	said := m.Sh("exec 2>&1; " + script)
-	for _, text := range want {
-		if !strings.Contains(said, text) {
-			m.T.Errorf("no %q in\n%s", text, said)
-		}
-	}
-}
-
 // checkServiceLogin sets alice up through an SSH agent that only the shell knows, and then follows coffer's advice.
 func checkServiceLogin(b *systemdMachine, alice *machine) {
 	b.Sh(`usermod -p '*' alice; mkdir -p /run/sshd; ssh-keygen -q -t ed25519 -N '' -f /run/host
