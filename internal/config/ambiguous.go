@@ -84,6 +84,7 @@ func checkUnit(field string, value, written any) error {
 		if IsKeepSetting(field) && mayBeMonths(text) {
 			return human.MinutesOrMonths(text)
 		}
+
 	case Interval:
 		if isInteger && number == 0 {
 			return errors.New(`0 could mean always or never: write "never", or a duration such as "3d"`)
@@ -91,18 +92,22 @@ func checkUnit(field string, value, written any) error {
 		if isInteger && number > 0 {
 			return needsUnit("3d")
 		}
+
 	case Clock:
 		if isInteger && number != 0 {
 			return fmt.Errorf(`%d is not a time of day: write it as in "08:00"`, number)
 		}
+
 	case Size:
 		if isSmallNumber(text) || number < 0 {
 			return needsUnit("500MB")
 		}
+
 	case Budget:
 		if isSmallNumber(text) || (isInteger && number <= 0) {
 			return needsUnit("10GB")
 		}
+
 	case Rate:
 		if isSmallNumber(strings.TrimSuffix(text, "/s")) || number != 0 {
 			return needsUnit("500KB/s")
