@@ -36,8 +36,9 @@ const (
 	flagFooter    = 1 << 1 // ends with a footer
 	flagMultipart = 1 << 2 // its parts are listed in the footer
 	flagFence     = 1 << 4 // has no effect; 1.0.0-rc.3 set it on the settings of buckets
-	flagFence3    = 1 << 5 // see [Options.Fence]
-	flagsKnown    = flagBound | flagFooter | flagMultipart | flagFence | flagFence3
+	flagFence3    = 1 << 5 // has no effect; format 3 of the S3 gateway set it on them
+	flagFence4    = 1 << 6 // see [Options.Fence]
+	flagsKnown    = flagBound | flagFooter | flagMultipart | flagFence | flagFence3 | flagFence4
 )
 
 // ObjectID is the random, public id of an object. Copies have the same id.

@@ -20,7 +20,7 @@ type Options struct {
 	Footer bool
 	// Multipart is for an object of numbered parts. It implies Footer.
 	Multipart bool
-	// Fence makes the releases that cannot read format 3 of the S3 gateway refuse the object with [ErrVersion].
+	// Fence makes the releases that cannot read format 4 of the S3 gateway refuse the object with [ErrVersion].
 	Fence bool
 	// Suite is the cipher. Zero means [DefaultSuite].
 	Suite Suite
@@ -39,7 +39,7 @@ func (o Options) flags() byte {
 		flags |= flagMultipart
 	}
 	if o.Fence {
-		flags |= flagFence3
+		flags |= flagFence4
 	}
 	return flags
 }

@@ -18,6 +18,7 @@ import (
 	"coffer/daemon/service/endpoint"
 	"coffer/internal/notify"
 	"coffer/machine/checkup"
+	"coffer/proxy/objects"
 )
 
 // ErrNotRunning is returned when no service is listening on the control socket.
@@ -86,6 +87,17 @@ func (c *Client) CheckObjects(ctx context.Context, q endpoint.CheckRequest) (end
 // AbortUploads aborts unfinished uploads to the S3 gateway, and returns their amount.
 func (c *Client) AbortUploads(ctx context.Context, q endpoint.AbortRequest) (daemon.Amount, error) {
 	return call[daemon.Amount](ctx, c, math.MaxInt64, "/abort", request{Abort: q})
+}
+
+// BucketOptions returns the options of a bucket of the S3 gateway.
+func (c *Client) BucketOptions(ctx context.Context, bucket string) (objects.BucketOptions, error) {
+	return call[objects.BucketOptions](ctx, c, testTimeout, "/options", request{Bucket: bucket})
+}
+
+// ChangeBucketOptions stores the new options of a bucket on the gateway's target.
+func (c *Client) ChangeBucketOptions(ctx context.Context, q endpoint.OptionsChange) error {
+	_, err := call[struct{}](ctx, c, testTimeout, "/change-options", request{Options: q})
+	return err
 }
 
 // MoveObjects starts, resumes or cancels a move of the S3 gateway's objects, without waiting for it to finish. If q

@@ -94,6 +94,10 @@ func (s *service) control(w http.ResponseWriter, r *http.Request) {
 		response, err = s.s3.Check(upstream.LongTask(ctx), q.Objects)
 	case "/abort":
 		response, err = s.s3.AbortUploads(ctx, q.Abort)
+	case "/options":
+		response, err = s.s3.Options(ctx, q.Bucket)
+	case "/change-options":
+		response, err = struct{}{}, s.s3.ChangeOptions(ctx, q.Options)
 	case "/endpoint":
 		response, err = struct{}{}, s.s3.Test(ctx)
 	case "/move":
@@ -113,14 +117,16 @@ func (s *service) control(w http.ResponseWriter, r *http.Request) {
 
 // request contains the arguments of all requests.
 type request struct {
-	Backup  daemon.BackupRequest  `json:",omitzero"`
-	Target  string                `json:",omitzero"`
-	Full    bool                  `json:",omitzero"`
-	Scope   checkup.Scope         `json:",omitzero"`
-	Pause   time.Duration         `json:",omitzero"`
-	Objects endpoint.CheckRequest `json:",omitzero"`
-	Abort   endpoint.AbortRequest `json:",omitzero"`
-	Move    *endpoint.MoveRequest `json:",omitzero"`
+	Backup  daemon.BackupRequest   `json:",omitzero"`
+	Target  string                 `json:",omitzero"`
+	Full    bool                   `json:",omitzero"`
+	Scope   checkup.Scope          `json:",omitzero"`
+	Pause   time.Duration          `json:",omitzero"`
+	Objects endpoint.CheckRequest  `json:",omitzero"`
+	Abort   endpoint.AbortRequest  `json:",omitzero"`
+	Bucket  string                 `json:",omitzero"`
+	Options endpoint.OptionsChange `json:",omitzero"`
+	Move    *endpoint.MoveRequest  `json:",omitzero"`
 }
 
 // stopAndHold handles [Client.Stop]. It starts the shutdown but keeps the connection open until the process exits, so

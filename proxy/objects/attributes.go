@@ -53,12 +53,15 @@ func (s *Store) splitAttributeName(name string) (version string, f attributeFile
 	return n.version, attributeFile{content: n.generation, generation: generation}, ok && err == nil && n.bucket == ""
 }
 
+// attributeFormat is the version of FORMAT.md that has introduced attribute files.
+const attributeFormat = 3
+
 // usesAttributeFile reports whether a change to the attributes of o is stored in an attribute file.
 //
 // A small object is rewritten instead, which keeps it in one file. So is an object whose deletion has failed and may still take
 // effect, and one whose bucket does not yet stop the releases that would ignore attribute files.
 func (s *Store) usesAttributeFile(b *index.Bucket, o *index.Object) bool {
-	return o.Size > s.maxRewrite && !o.Deleting && b.Format >= index.BucketFormat
+	return o.Size > s.maxRewrite && !o.Deleting && b.Format >= attributeFormat
 }
 
 // putAttributes replaces the attributes of the version old, and returns its new row. The caller must hold the key's lock and have

@@ -16,7 +16,7 @@ import (
 )
 
 // maxSettings is the maximum size of the sealed settings of a bucket, in bytes.
-const maxSettings = 4 << 10
+const maxSettings = 1 << 20
 
 // Bucket returns the settings of a bucket.
 func (s *Store) Bucket(name string) (*index.Bucket, error) { return s.index.Bucket(name) }
@@ -59,19 +59,30 @@ func (s *Store) withBucket(ctx context.Context, name string, do func(loc locatio
 	})
 }
 
-// SetVersioning sets a bucket's versioning status, which must be Enabled or Suspended.
-func (s *Store) SetVersioning(ctx context.Context, name, status string) error {
+// UpdateBucket lets change edit the settings of a bucket, and stores them in the backend unless it fails. The error is
+// [seal.ErrTooLarge] if they exceed 1 MiB.
+func (s *Store) UpdateBucket(ctx context.Context, name string, change func(*index.Bucket) error) error {
 	return s.withBucket(ctx, name, func(loc location, b *index.Bucket) error {
 		if b == nil {
 			return index.ErrNoBucket
 		}
-		b.Versioning = status
+		if err := change(b); err != nil {
+			return err
+		}
 		return s.putBucket(ctx, loc, b)
 	})
 }
 
-// MaxBucketTags is the maximum size of [index.Bucket.Tags] in bytes. The rest of maxSettings is for the other fields.
-const MaxBucketTags = maxSettings - 1024
+// SetVersioning sets a bucket's versioning status, which must be Enabled or Suspended.
+func (s *Store) SetVersioning(ctx context.Context, name, status string) error {
+	return s.UpdateBucket(ctx, name, func(b *index.Bucket) error {
+		b.Versioning = status
+		return nil
+	})
+}
+
+// MaxBucketTags is the maximum size of [index.Bucket.Tags] in bytes.
+const MaxBucketTags = 3 << 10
 
 func checkBucketTags(tags string) error {
 	if len(tags) > MaxBucketTags {
@@ -85,12 +96,9 @@ func (s *Store) SetBucketTags(ctx context.Context, name, tags string) error {
 	if err := checkBucketTags(tags); err != nil {
 		return err
 	}
-	return s.withBucket(ctx, name, func(loc location, b *index.Bucket) error {
-		if b == nil {
-			return index.ErrNoBucket
-		}
+	return s.UpdateBucket(ctx, name, func(b *index.Bucket) error {
 		b.Tags = tags
-		return s.putBucket(ctx, loc, b)
+		return nil
 	})
 }
 
@@ -111,6 +119,9 @@ func (s *Store) putBucket(ctx context.Context, loc location, b *index.Bucket) (e
 
 	name := loc.file(b.Generation)
 	sealed := s.keys.SealFenced(name, plain)
+	if len(sealed) > maxSettings {
+		return fmt.Errorf("settings of %d bytes: %w", len(sealed), seal.ErrTooLarge)
+	}
 	send := func(ctx context.Context) error {
 		_, err := s.backend.Put(ctx, name, bytes.NewReader(sealed), int64(len(sealed)), upstream.PutOptions{})
 		return err
@@ -127,7 +138,7 @@ func (s *Store) putBucket(ctx context.Context, loc location, b *index.Bucket) (e
 	return nil
 }
 
-// upgradeBuckets rewrites the settings of format 2, so that older releases stop even if the claim is lost. It waits for a complete
+// upgradeBuckets rewrites the settings of earlier formats, so that older releases stop even if the claim is lost. It waits for a complete
 // comparison, because it would otherwise overwrite newer settings that the index lacks.
 func (s *Store) upgradeBuckets(ctx context.Context) error {
 	buckets, err := s.allBuckets()

@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"os"
+	"reflect"
 	"sync"
 	"time"
 
@@ -170,7 +171,7 @@ func (s *Store) copyBuckets(ctx context.Context, dst *Store) error {
 				b.Generation = old.Generation
 				b.Format = old.Format
 			}
-			if old != nil && b == *old {
+			if old != nil && reflect.DeepEqual(&b, old) {
 				return nil
 			}
 			return dst.putBucket(ctx, loc, &b)

@@ -65,7 +65,7 @@ func TestUpgradeIsKilled(t *testing.T) {
 
 // Format 2 would ignore attribute files, so a bucket gets none until its settings have the flag that stops it.
 func TestAttributeFilesNeedFence(t *testing.T) {
-	const flagsOffset, fence = 11, 32
+	const flagsOffset, fence = 11, 64
 	s, _ := newFormatTwoStore(t)
 	s.must(s.put("key", []byte("large")))
 	for _, upgraded := range []bool{false, true} {

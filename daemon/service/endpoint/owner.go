@@ -35,7 +35,7 @@ const takeoverDelay = 20 * time.Second
 const claimsFolder = "endpoint/"
 
 // claimFormat is the version of proxy/FORMAT.md.
-const claimFormat = 3
+const claimFormat = 4
 
 // claim is an ownership record that identifies the only process allowed to write S3 objects to a target. See
 // proxy/FORMAT.md.

@@ -142,7 +142,7 @@ func TestTakeOverIsOvertaken(t *testing.T) {
 func TestNewerClaim(t *testing.T) {
 	target := newTestTarget(t)
 	c := claimsOf(target, target.BackupKeys().ForRepository(target.BackupKeys().NewestRepository()))
-	newerText := c.keys.Seal(c.name, []byte(`{"number": "of another type", "from": "of another form", "format": 4}`))
+	newerText := c.keys.Seal(c.name, []byte(`{"number": "of another type", "from": "of another form", "format": 5}`))
 	newerHeader := c.keys.Seal(c.name, nil)
 	testvector.MakeNewer(t, target.Machine.Ring.Key(), c.keys.RepositoryID(), c.name, newerHeader)
 

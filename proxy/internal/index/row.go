@@ -114,24 +114,6 @@ func (o *Object) Same(other *Object) bool {
 	return o.Generation == other.Generation && o.FileGeneration == other.FileGeneration
 }
 
-// Bucket holds the settings of a bucket, of which the backend has an encrypted copy.
-type Bucket struct {
-	Created    int64  `cbor:"1,keyasint"`           // ns since 1970
-	Versioning string `cbor:"2,keyasint,omitempty"` // "", Enabled or Suspended
-	Generation uint64 `cbor:"3,keyasint,omitempty"`
-	Tags       string `cbor:"4,keyasint,omitempty"` // in the form of a URL query
-	Format     int    `cbor:"5,keyasint,omitempty"` // [BucketFormat] if the file of the settings stops older releases; else 0
-}
-
-// BucketFormat is the version of FORMAT.md.
-const BucketFormat = 3
-
-// Marshal encodes b for storage in the backend.
-func (b *Bucket) Marshal() ([]byte, error) { return encMode.Marshal(b) }
-
-// Unmarshal decodes what Marshal returned.
-func (b *Bucket) Unmarshal(data []byte) error { return decMode.Unmarshal(data, b) }
-
 // Intent is a write-ahead record of a write. While its outcome is unknown, the gateway must check the backend before
 // using the name again.
 type Intent struct {

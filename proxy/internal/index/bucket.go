@@ -1,0 +1,26 @@
+package index
+
+// BucketFormat is the version of FORMAT.md.
+const BucketFormat = 4
+
+// Bucket holds the settings of a bucket, of which the backend has an encrypted copy.
+type Bucket struct {
+	Created    int64  `cbor:"1,keyasint"`           // ns since 1970
+	Versioning string `cbor:"2,keyasint,omitempty"` // "", Enabled or Suspended
+	Generation uint64 `cbor:"3,keyasint,omitempty"`
+	Tags       string `cbor:"4,keyasint,omitempty"` // in the form of a URL query
+	Format     int    `cbor:"5,keyasint,omitempty"` // the file of the settings stops releases with a lower format; 0 in format 2
+
+	Options BucketOptions `cbor:"6,keyasint,omitzero"`
+}
+
+// BucketOptions are the settings of a bucket that its owner chooses, and that no S3 client can change. The zero value is the default.
+type BucketOptions struct {
+	ObjectLock bool `cbor:"1,keyasint,omitempty" json:"object_lock,omitzero"` // clients may enable Object Lock
+}
+
+// Marshal encodes b for storage in the backend.
+func (b *Bucket) Marshal() ([]byte, error) { return encMode.Marshal(b) }
+
+// Unmarshal decodes what Marshal returned.
+func (b *Bucket) Unmarshal(data []byte) error { return decMode.Unmarshal(data, b) }

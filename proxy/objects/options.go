@@ -1,0 +1,26 @@
+package objects
+
+import (
+	"context"
+	"errors"
+	"reflect"
+
+	"coffer/proxy/internal/index"
+)
+
+// BucketOptions are the settings of a bucket that only its owner can change.
+type BucketOptions = index.BucketOptions
+
+// ErrOptionsChanged means that a bucket's options are no longer those that a change was based on.
+var ErrOptionsChanged = errors.New("another command has changed the bucket's options in the meantime")
+
+// SetBucketOptions replaces the options old of a bucket with next, which are in the backend once it has succeeded.
+func (s *Store) SetBucketOptions(ctx context.Context, name string, old, next BucketOptions) error {
+	return s.UpdateBucket(ctx, name, func(b *index.Bucket) error {
+		if !reflect.DeepEqual(b.Options, old) {
+			return ErrOptionsChanged
+		}
+		b.Options = next
+		return nil
+	})
+}
