@@ -76,12 +76,14 @@ type Traffic struct {
 	Since    time.Time
 	Hours    []TrafficHour        // the last 24, which end with the current one
 	LastUsed map[string]time.Time // by access key
+	Refused  map[string]int64     // by existing bucket; see [TrafficHour.Refused]
 }
 
 // TrafficHour counts the requests of one hour.
 type TrafficHour struct {
 	Start          time.Time
-	Requests       int64
-	Failed         int64 // through no fault of the client
+	Requests       int64 // with a valid signature
+	Failed         int64 // of those, through no fault of the client
+	Refused        int64 // for lack of a valid signature or of a right
 	Received, Sent int64 // bytes
 }

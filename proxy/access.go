@@ -27,7 +27,12 @@ func (e *Endpoint) SetAccess(keys []AccessKey) {
 	for _, k := range keys {
 		access[k.ID] = k
 	}
-	e.access.Store(&access)
+
+	var before map[string]AccessKey
+	if old := e.access.Swap(&access); old != nil {
+		before = *old
+	}
+	e.logAccess(before, access)
 }
 
 // MayUse reports whether the key is valid for a bucket.
@@ -51,6 +56,9 @@ func (k *AccessKey) owner() *s3.Owner { return &s3.Owner{ID: k.ID, DisplayName: 
 func (e *Endpoint) authenticate(rq *request) error {
 	access := *e.access.Load()
 	verifier := &sign.Verifier{Key: func(id string) *sign.Key { return access[id].Key }}
+	if rq.bucketInHost {
+		verifier.BucketInHost = rq.bucket
+	}
 
 	var signed sign.Verified
 	var err error

@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -31,6 +32,9 @@ func TestAdmission(t *testing.T) {
 		start := time.Now()
 		if _, err := a.enter(t.Context(), "key"); !errors.Is(err, s3.ErrSlowDown) || time.Since(start) != maxWait {
 			t.Errorf("got %v after %v", err, time.Since(start))
+		}
+		if _, err := a.enter(t.Context(), "key"); !strings.Contains(err.Error(), "Too many concurrent requests") {
+			t.Errorf("the refusal does not name the limit: %v", err)
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(time.Second, cancel)

@@ -33,10 +33,11 @@ const (
 
 // lengthChecker is a reader that fails if a body exceeds limit or differs from its declared size.
 type lengthChecker struct {
-	source io.Reader
-	size   int64 // declared; -1 if unknown
-	limit  int64
-	read   int64
+	source   io.Reader
+	size     int64 // declared; -1 if unknown
+	limit    int64
+	tooLarge error // for more than limit bytes
+	read     int64
 }
 
 func (c *lengthChecker) Read(b []byte) (int, error) {
@@ -47,7 +48,7 @@ func (c *lengthChecker) Read(b []byte) (int, error) {
 	tooShort := err == io.EOF && c.read < c.size
 	switch {
 	case c.read > c.limit:
-		return n, s3.ErrEntityTooLarge
+		return n, c.tooLarge
 	case tooLong, tooShort:
 		return n, s3.ErrIncompleteBody
 	}
@@ -88,15 +89,16 @@ func openBody(rq *request, isContent bool) (*body, error) {
 	if isContent && lacksLength {
 		return nil, s3.ErrMissingLength
 	}
-	limit := int64(maxXML)
+	src := lengthChecker{source: rq.Body, size: size, limit: maxXML, tooLarge: s3.ErrMessageTooLong}
 	if isContent {
-		limit = maxObjectPut
+		src.limit = maxObjectPut
+		src.tooLarge = s3.ErrEntityTooLarge
 	}
-	if size > limit {
-		return nil, s3.ErrEntityTooLarge
+	if size > src.limit {
+		return nil, src.tooLarge
 	}
 
-	b := &body{src: lengthChecker{source: rq.Body, size: size, limit: limit}, size: size, payload: rq.payload}
+	b := &body{src: src, size: size, payload: rq.payload}
 	if rq.payload.Chunked() {
 		b.chunked = sign.NewChunkReader(rq.Body, rq.payload)
 		b.src.source = b.chunked
@@ -158,7 +160,7 @@ func (b *body) prepareHashes(h http.Header, isContent bool) (err error) {
 // copiedBody returns a body for content that is re-encrypted during a copy.
 func copiedBody(src io.Reader, size int64, algorithm s3.Algorithm) *body {
 	return &body{
-		src:      lengthChecker{source: src, size: size, limit: size},
+		src:      lengthChecker{source: src, size: size, limit: size, tooLarge: s3.ErrEntityTooLarge},
 		size:     size,
 		md5:      md5.New(),
 		declared: s3.ChecksumSpec{Algorithm: algorithm},

@@ -1,8 +1,12 @@
 package proxy
 
 import (
+	"cmp"
 	"errors"
+	"math"
 	"net/http"
+	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -11,17 +15,35 @@ import (
 	"coffer/proxy/objects"
 )
 
-const defaultRegion = "us-east-1"
+const (
+	defaultRegion = "us-east-1"
+	maxBucketPage = 10_000 // buckets in one response, unless the request has no parameters
+)
 
-// listBuckets returns, in a single page, all buckets with the requested prefix that the access key may use.
+// listBuckets returns a page of the buckets that the access key may use. It accepts any bucket-region, because each bucket
+// is served in all regions.
 func (e *Endpoint) listBuckets(w http.ResponseWriter, rq *request) error {
+	limit, err := bucketPageSize(rq.query)
+	if err != nil {
+		return err
+	}
+	after, err := readToken(rq.query.Get("continuation-token"))
+	if err != nil {
+		return err
+	}
+
 	out := s3.BucketList{Owner: rq.accessKey.owner(), Prefix: rq.query.Get("prefix")}
-	err := rq.store.Buckets(func(name string, b *index.Bucket) bool {
-		if rq.accessKey.MayUse(name) && strings.HasPrefix(name, out.Prefix) {
-			created := s3.Timestamp(time.Unix(0, b.Created))
-			entry := s3.BucketEntry{Name: name, CreationDate: created, BucketRegion: e.config.Region}
-			out.Buckets = append(out.Buckets, entry)
+	region := cmp.Or(rq.query.Get("bucket-region"), e.config.Region)
+	err = rq.store.Buckets(func(name string, b *index.Bucket) bool {
+		if name <= after || !rq.accessKey.MayUse(name) || !strings.HasPrefix(name, out.Prefix) {
+			return true
 		}
+		if len(out.Buckets) == limit {
+			out.ContinuationToken = newToken(out.Buckets[limit-1].Name)
+			return false
+		}
+		created := s3.Timestamp(time.Unix(0, b.Created))
+		out.Buckets = append(out.Buckets, s3.BucketEntry{Name: name, CreationDate: created, BucketRegion: region})
 		return true
 	})
 	if err != nil {
@@ -30,13 +52,26 @@ func (e *Endpoint) listBuckets(w http.ResponseWriter, rq *request) error {
 	return writeXML(w, http.StatusOK, out)
 }
 
+// bucketPageSize returns how many buckets ListBuckets may return. A client that sends none of its parameters may not know
+// about pages, so it gets all buckets.
+func bucketPageSize(q url.Values) (int, error) {
+	if !slices.ContainsFunc([]string{"max-buckets", "continuation-token", "prefix", "bucket-region"}, q.Has) {
+		return math.MaxInt, nil
+	}
+	size, err := readCount(q, "max-buckets", maxBucketPage)
+	if err != nil || size < 1 || size > maxBucketPage {
+		return 0, s3.ErrInvalidArgument.WithMessage("Argument max-buckets must be an integer between 1 and %d", maxBucketPage)
+	}
+	return size, nil
+}
+
 // createBucket handles CreateBucket. It accepts any region, because the gateway serves them all.
 func (e *Endpoint) createBucket(w http.ResponseWriter, rq *request) error {
 	var in s3.CreateBucket
 	err := readOptionalXML(rq, &in)
 
 	// This may really be a virtual-hosted PutObject for a domain that the gateway does not know.
-	if errors.Is(err, s3.ErrMalformedXML) || errors.Is(err, s3.ErrEntityTooLarge) {
+	if errors.Is(err, s3.ErrMalformedXML) || errors.Is(err, s3.ErrMessageTooLong) {
 		return s3.ErrMalformedXML.WithMessage("The request creates a bucket, but its body is not a "+
 			"CreateBucketConfiguration. %s", hostHint)
 	}

@@ -92,7 +92,7 @@ func TestBoto3(t *testing.T) {
 }
 
 const boto3Script = `
-import boto3, botocore.config, io, os, urllib.request, ssl
+import boto3, botocore.config, io, os, urllib.request, urllib3, ssl
 s3 = boto3.client('s3')
 s3.create_bucket(Bucket='boto')
 data = os.urandom(12 << 20)
@@ -114,6 +114,18 @@ assert s3.get_object(Bucket='boto', Key='copy', Range='bytes=5-9')['Body'].read(
 url = boto3.client('s3', config=botocore.config.Config(signature_version='s3v4')).generate_presigned_url('get_object', Params={'Bucket': 'boto', 'Key': 'a/b c'})
 context = ssl.create_default_context(cafile=os.environ.get('AWS_CA_BUNDLE')) if url.startswith('https') else None
 assert urllib.request.urlopen(url, context=context).read() == b'small'
+def send(method, url, body=None, **headers):
+    return urllib.request.urlopen(urllib.request.Request(url, body, headers, method=method), context=context)
+odd = {'Bucket': 'boto', 'Key': 'ä +~(1)%&?.png'}
+url = s3.generate_presigned_url('put_object', {**odd, 'ContentType': 'image/png', 'Metadata': {'k': 'v w'}})
+assert 'AWSAccessKeyId=' in url, url
+send('PUT', url, b'by PUT', **{'Content-Type': 'image/png'})
+got = send('GET', s3.generate_presigned_url('get_object', {**odd, 'ResponseContentDisposition': 'attachment; filename="a b"'}))
+assert got.read() == b'by PUT' and got.headers['x-amz-meta-k'] == 'v w' and 'a b' in got.headers['Content-Disposition'], got.headers
+form = s3.generate_presigned_post('boto', 'forms/${filename}')
+body, kind = urllib3.encode_multipart_formdata({**form['fields'], 'file': ('a.txt', b'by form')})
+send('POST', form['url'], body, **{'Content-Type': kind})
+assert s3.get_object(Bucket='boto', Key='forms/a.txt')['Body'].read() == b'by form'
 try:
     s3.put_object(Bucket='boto', Key='large', Body=b'', IfNoneMatch='*')
     assert False, 'replaced'

@@ -60,8 +60,10 @@ func (e *Endpoint) deleteObjects(w http.ResponseWriter, rq *request) error {
 		return nil
 	})
 
+	rq.deletions = new(bulkDeletion)
 	var out s3.DeleteResult
 	for i, o := range in.Objects {
+		rq.deletions.add(o.Key, failures[i])
 		switch {
 		case failures[i] != nil:
 			failure := e.explain(failures[i])
@@ -102,7 +104,7 @@ func readDeleteRequest(rq *request) (*s3.DeleteRequest, error) {
 		return nil, err
 	}
 	if len(in.Objects) > maxDeletes {
-		return nil, s3.ErrMalformedXML
+		return nil, s3.ErrMalformedXML.WithMessage("The request exceeds the limit of %d keys.", maxDeletes)
 	}
 	return &in, nil
 }

@@ -61,7 +61,7 @@ func (e *Endpoint) verifyForm(rq *request, verifier *sign.Verifier) (sign.Verifi
 	}
 
 	// The signature does not cover the headers of the request, so they must not become attributes of the object.
-	rq.Header = http.Header{"X-Forwarded-Proto": rq.Header.Values("X-Forwarded-Proto")}
+	rq.Header = http.Header{"X-Forwarded-Proto": rq.Header["X-Forwarded-Proto"], forwardedFor: rq.Header[forwardedFor]}
 	rq.Body = io.NopCloser(f)
 	rq.ContentLength = -1
 	rq.form = f
@@ -74,7 +74,8 @@ func (e *Endpoint) readForm(rq *request) (*form, error) {
 	unverified := e.unverifiedForms.Add(1)
 	defer e.unverifiedForms.Add(-1)
 	if unverified > maxUnverifiedForms {
-		return nil, s3.ErrSlowDown.WithMessage("Too many concurrent form uploads. Please try again later.")
+		return nil, s3.ErrSlowDown.WithMessage("Too many concurrent form uploads: the limit is %d. Please try again later.",
+			maxUnverifiedForms)
 	}
 
 	f := &form{fields: make(map[string]string), body: &limitedReader{from: rq.Body, left: maxFormFields}}
@@ -200,9 +201,9 @@ func (f *form) Read(b []byte) (int, error) {
 	f.size += int64(n)
 	switch {
 	case f.size > f.policy.MaxSize:
-		f.err = s3.ErrEntityTooLarge
+		f.err = s3.ErrEntityTooLarge.WithMessage("The file exceeds the %d bytes that the form's policy allows.", f.policy.MaxSize)
 	case err == io.EOF && f.size < f.policy.MinSize:
-		f.err = s3.ErrEntityTooSmall
+		f.err = s3.ErrEntityTooSmall.WithMessage("The file lacks the %d bytes that the form's policy requires.", f.policy.MinSize)
 	case err == io.EOF:
 		f.err = f.readRest()
 	case err != nil:

@@ -128,7 +128,7 @@ func TestFormRefused(t *testing.T) {
 	}{
 		"no policy":         {set("Policy", ""), "AccessDenied"},
 		"another signature": {set("X-Amz-Signature", "00"), "SignatureDoesNotMatch"},
-		"version 2":         {set("AWSAccessKeyId", testAccess), "NotImplemented"},
+		"version 2":         {set("AWSAccessKeyId", testAccess), "SignatureDoesNotMatch"},
 		"expired":           {testForm{expired: true}, "AccessDenied"},
 		"another key":       {set("key", "down/a"), "AccessDenied"},
 		"key leaves bucket": {set("key", "up/../../a"), "InvalidURI"},

@@ -24,6 +24,7 @@ const (
 // admission limits concurrent requests. A client is admitted only while it holds fewer slots than remain free, so no
 // client can take more than half of them.
 type admission struct {
+	slots   int
 	maxWait time.Duration // a field, so that a test can wait longer
 
 	mu        sync.Mutex
@@ -33,7 +34,7 @@ type admission struct {
 }
 
 func newAdmission(slots int) *admission {
-	return &admission{maxWait: maxWait, free: slots, running: make(map[string]int), slotFreed: make(chan struct{})}
+	return &admission{slots: slots, maxWait: maxWait, free: slots, running: make(map[string]int), slotFreed: make(chan struct{})}
 }
 
 // enter waits for a slot on behalf of client, an access key ID, and gives up with [s3.ErrSlowDown] after maxWait. The
@@ -51,7 +52,8 @@ func (a *admission) enter(ctx context.Context, client string) (leave func(), err
 		select {
 		case <-slotFreed:
 		case <-timer.C:
-			return nil, s3.ErrSlowDown
+			return nil, s3.ErrSlowDown.WithMessage("Too many concurrent requests. The gateway serves up to %d at once, "+
+				"and half as many for one client. Please reduce your request rate.", a.slots)
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}

@@ -6,9 +6,11 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"coffer/proxy/internal/s3"
 )
 
-// metrics counts requests and errors. Its labels are operations and statuses, never names of buckets or objects.
+// metrics counts requests and errors. Its labels never contain the names of objects.
 type metrics struct {
 	requests *prometheus.CounterVec
 	seconds  *prometheus.HistogramVec
@@ -17,6 +19,7 @@ type metrics struct {
 	corrupt  prometheus.Counter
 
 	unauthenticated *prometheus.CounterVec
+	byBucket        *prometheus.CounterVec
 }
 
 func newMetrics(r prometheus.Registerer) *metrics {
@@ -41,10 +44,29 @@ func newMetrics(r prometheus.Registerer) *metrics {
 			Name: "unauthenticated_requests_total",
 			Help: "Requests that were refused without a valid signature, by S3 error code. They are not logged.",
 		}, []string{"code"}),
+		byBucket: f.NewCounterVec(prometheus.CounterOpts{
+			Name: "bucket_requests_total", Help: "S3 requests answered for an existing bucket, by bucket and status.",
+		}, []string{"bucket", "status"}),
 	}
 }
 
-func (m *metrics) request(operation string, status int, took time.Duration) {
-	m.requests.WithLabelValues(operation, strconv.Itoa(status)).Inc()
-	m.seconds.WithLabelValues(operation).Observe(took.Seconds())
+// request counts an answered request. bucket is "" unless it exists, and failure is nil if the request has succeeded.
+func (m *metrics) request(rq *request, bucket string, took time.Duration, failure *s3.Error) {
+	status := strconv.Itoa(rq.response.status)
+	m.requests.WithLabelValues(rq.op.name, status).Inc()
+	m.seconds.WithLabelValues(rq.op.name).Observe(took.Seconds())
+	if rq.accessKey == nil && failure != nil {
+		m.unauthenticated.WithLabelValues(failure.Code).Inc()
+	}
+
+	if rq.deletedBucket(failure) {
+		m.byBucket.DeletePartialMatch(prometheus.Labels{"bucket": bucket})
+	} else if bucket != "" {
+		m.byBucket.WithLabelValues(bucket, status).Inc()
+	}
+}
+
+// deletedBucket reports whether rq has deleted its bucket, whose counters must then go too, or they would pile up.
+func (rq *request) deletedBucket(failure *s3.Error) bool {
+	return failure == nil && rq.op.name == "DeleteBucket"
 }

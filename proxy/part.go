@@ -129,7 +129,7 @@ func selectParts(
 	u *index.Upload, stored []index.UploadedPart, list []s3.CompletedPart, expected http.Header,
 ) (choice objects.PartList, err error) {
 	if len(list) == 0 || len(list) > upstream.MaxParts {
-		return choice, s3.ErrMalformedXML
+		return choice, s3.ErrMalformedXML.WithMessage("An upload must have between 1 and %d parts.", upstream.MaxParts)
 	}
 	byNumber := make(map[int]index.UploadedPart, len(stored))
 	for _, part := range stored {

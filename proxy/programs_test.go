@@ -82,6 +82,10 @@ func TestAWS(t *testing.T) {
 		}
 		s.run("aws", "s3api", "get-object", "--bucket", "first", "--key", "t/dir/parts.bin", "--range", "bytes=8388600-8388620", "range")
 		s.wantSameContent("range", filepath.Join(tree, "dir/parts.bin"), 8388600, 21)
+		link := strings.TrimSpace(s.run("aws", "s3", "presign", "s3://first/t/one"))
+		if a := newRawClient(t, g).unsigned("GET", strings.TrimPrefix(link, g.url), ""); a.status != 200 {
+			t.Errorf("%s: %d %s", link, a.status, a.body)
+		}
 		s.run("aws", "s3", "rm", "--recursive", "s3://first/")
 		s.run("aws", "s3", "rb", "s3://first")
 		if out := s.run("aws", "s3", "ls"); strings.Contains(out, "first") {
@@ -214,6 +218,7 @@ func TestMC(t *testing.T) {
 	tree := filepath.Join(s.dir, "tree")
 	makeTree(t, tree)
 	s.env = append(s.env, "MC_HOST_c="+strings.Replace(g.url, "http://", "http://"+testAccess+":"+testSecret+"@", 1))
+	s.run(mc, "ready", "c")
 	s.run(mc, "mb", "c/mmm")
 	if out := s.run(mc, "mirror", "--json", "tree", "c/mmm/t"); !strings.Contains(out, `"source"`) {
 		t.Errorf("the first mirror transferred nothing:\n%s", out)

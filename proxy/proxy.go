@@ -12,6 +12,7 @@ package proxy
 import (
 	"context"
 	"errors"
+	"net/netip"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -53,6 +54,9 @@ type Config struct {
 	// BucketChanged is called with a bucket's current state after a client has created or deleted it, and before that client
 	// gets its response. Calls do not overlap. It may be nil.
 	BucketChanged func(name string, exists bool)
+
+	LogNames       bool           // the log has the keys of objects
+	TrustedProxies []netip.Prefix // reverse proxies whose X-Forwarded-For is believed
 
 	Log     *zap.Logger           // nil logs nothing
 	Metrics prometheus.Registerer // nil registers nothing

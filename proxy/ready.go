@@ -8,6 +8,7 @@ import (
 
 	"coffer/internal/serve"
 	"coffer/proxy/internal/s3"
+	"coffer/proxy/internal/sign"
 	"coffer/proxy/objects"
 )
 
@@ -103,7 +104,23 @@ func (e *Endpoint) isReady(ctx context.Context) bool {
 	return false
 }
 
-// isProbe reports whether r is a health probe. If the host name selects a bucket, a probe's path is the key of an object.
-func (e *Endpoint) isProbe(r *http.Request) bool {
-	return serve.IsProbe(r) && bucketInHost(hostname(r), e.config.Domain) == ""
+// minioProbes maps the paths of MinIO's health probes, which "mc ready" and many Compose files use, to those of the gateway.
+var minioProbes = map[string]string{
+	"/minio/health/live":         serve.HealthyPath,
+	"/minio/health/ready":        serve.ReadyPath,
+	"/minio/health/cluster":      serve.ReadyPath,
+	"/minio/health/cluster/read": serve.ReadyPath,
+}
+
+// asProbe returns the health probe that r stands for, or nil. A probe's path is the key of an object if the host name selects
+// a bucket, and so is that of MinIO's probes if the request is signed.
+func (e *Endpoint) asProbe(r *http.Request) *http.Request {
+	if path, ok := minioProbes[r.URL.Path]; ok && !sign.IsSigned(r) {
+		r = r.Clone(r.Context())
+		r.URL.Path = path
+	}
+	if !serve.IsProbe(r) || bucketInHost(hostname(r), e.config.Domain) != "" {
+		return nil
+	}
+	return r
 }

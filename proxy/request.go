@@ -24,6 +24,7 @@ type request struct {
 	id             string // x-amz-request-id
 	op             *operation
 	bucket         string
+	bucketInHost   bool
 	key            string
 	query          url.Values
 	accessKey      *AccessKey
@@ -32,6 +33,7 @@ type request struct {
 	store          *objects.Store
 	bucketSettings *index.Bucket // the bucket, except for CreateBucket
 	response       *responseRecorder
+	deletions      *bulkDeletion // nil except for DeleteObjects
 
 	fromIndex bool // the index has answered, although the operation usually needs the backend
 }
@@ -78,8 +80,8 @@ func (rec *responseRecorder) Write(b []byte) (int, error) {
 // ServeHTTP handles one S3 request or health probe. If an error occurs after the response has started, it closes the connection by
 // panicking with [http.ErrAbortHandler].
 func (e *Endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if e.isProbe(r) {
-		serve.AnswerProbe(w, r, e.isReady)
+	if probe := e.asProbe(r); probe != nil {
+		serve.AnswerProbe(w, probe, e.isReady)
 		return
 	}
 

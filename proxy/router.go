@@ -77,6 +77,15 @@ var routes = map[string]*operation{
 	"PUT " + onBucket + "?tagging":    bodyOp("PutBucketTagging", (*Endpoint).putBucketTagging),
 	"DELETE " + onBucket + "?tagging": writeOp("DeleteBucketTagging", (*Endpoint).deleteBucketTagging),
 
+	"GET " + onBucket + "?accelerate":        fixedConfiguration("GetBucketAccelerateConfiguration", "AccelerateConfiguration", ""),
+	"GET " + onBucket + "?encryption":        fixedConfiguration("GetBucketEncryption", "ServerSideEncryptionConfiguration", defaultEncryption),
+	"GET " + onBucket + "?logging":           fixedConfiguration("GetBucketLogging", "BucketLoggingStatus", ""),
+	"GET " + onBucket + "?notification":      fixedConfiguration("GetBucketNotificationConfiguration", "NotificationConfiguration", ""),
+	"GET " + onBucket + "?requestPayment":    fixedConfiguration("GetBucketRequestPayment", "RequestPaymentConfiguration", "<Payer>BucketOwner</Payer>"),
+	"GET " + onBucket + "?ownershipControls": absentConfiguration("GetBucketOwnershipControls", "OwnershipControlsNotFoundError"),
+	"GET " + onBucket + "?replication":       absentConfiguration("GetBucketReplication", "ReplicationConfigurationNotFoundError"),
+	"GET " + onBucket + "?website":           absentConfiguration("GetBucketWebsite", "NoSuchWebsiteConfiguration"),
+
 	"GET " + onObject:                  readOp("GetObject", (*Endpoint).getObject).withBackend(),
 	"GET " + onObject + "?partNumber":  readOp("GetObject", (*Endpoint).getObject).withBackend(),
 	"HEAD " + onObject:                 readOp("HeadObject", (*Endpoint).getObject),
@@ -128,6 +137,7 @@ func (rq *request) route(domain string) (err error) {
 	resource := strings.TrimPrefix(rq.URL.Path, "/")
 	if bucket := bucketInHost(hostname(rq.Request), domain); bucket != "" {
 		resource = bucket + "/" + resource
+		rq.bucketInHost = true
 	}
 	rq.bucket, rq.key, _ = strings.Cut(resource, "/")
 

@@ -14,19 +14,21 @@ import (
 // TrafficHours is the number of hours that [Traffic] covers.
 const TrafficHours = 24
 
-// Traffic describes the authenticated requests since the gateway has started. It leaves out those that the gateway's own
+// Traffic describes the requests since the gateway has started. It leaves out those that the gateway's own
 // process sends, because backups borrow the access keys of applications.
 type Traffic struct {
 	Since    time.Time
 	Hours    []TrafficHour        // TrafficHours of them, which end with the current one
 	LastUsed map[string]time.Time // by access key
+	Refused  map[string]int64     // by existing bucket; see [TrafficHour.Refused]
 }
 
 // TrafficHour counts the requests that have ended within one hour.
 type TrafficHour struct {
 	Start          time.Time
-	Requests       int64
-	Failed         int64 // through no fault of the client
+	Requests       int64 // with a valid signature
+	Failed         int64 // of those, through no fault of the client
+	Refused        int64 // for lack of a valid signature or of a right
 	Received, Sent int64 // bytes of the bodies
 }
 
@@ -37,10 +39,11 @@ type trafficCounter struct {
 	mu       sync.Mutex
 	hours    [TrafficHours]TrafficHour // a ring; see hourAt
 	lastUsed map[string]time.Time
+	refused  map[string]int64
 }
 
 func newTrafficCounter() *trafficCounter {
-	return &trafficCounter{since: time.Now(), lastUsed: make(map[string]time.Time)}
+	return &trafficCounter{since: time.Now(), lastUsed: make(map[string]time.Time), refused: make(map[string]int64)}
 }
 
 // hourAt returns the counts of the hour that contains t, which replace those of an earlier day. The caller must hold c.mu.
@@ -53,18 +56,31 @@ func (c *trafficCounter) hourAt(t time.Time) *TrafficHour {
 	return h
 }
 
-// count records an answered request. failure is nil if it has succeeded.
-func (c *trafficCounter) count(rq *request, failure *s3.Error) {
-	if rq.accessKey == nil || serve.IsOwn(rq.Request) {
+// count records an answered request. bucket is "" unless it exists, and failure is nil if the request has succeeded.
+func (c *trafficCounter) count(rq *request, bucket string, failure *s3.Error) {
+	if serve.IsOwn(rq.Request) {
 		return
 	}
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := time.Now()
-	c.lastUsed[rq.accessKey.ID] = now
-
 	h := c.hourAt(now)
+
+	if failure != nil && failure.Status == http.StatusForbidden {
+		h.Refused++
+		if bucket != "" {
+			c.refused[bucket]++
+		}
+	}
+	if rq.deletedBucket(failure) {
+		delete(c.refused, bucket)
+	}
+	if rq.accessKey == nil {
+		return
+	}
+
+	c.lastUsed[rq.accessKey.ID] = now
 	h.Requests++
 	h.Received += rq.response.body.received.Load()
 	h.Sent += rq.response.sent
@@ -83,7 +99,7 @@ func (c *trafficCounter) snapshot() Traffic {
 	defer c.mu.Unlock()
 
 	now := time.Now()
-	t := Traffic{Since: c.since, LastUsed: maps.Clone(c.lastUsed)}
+	t := Traffic{Since: c.since, LastUsed: maps.Clone(c.lastUsed), Refused: maps.Clone(c.refused)}
 	for age := range time.Duration(TrafficHours) {
 		t.Hours = append(t.Hours, *c.hourAt(now.Add(-age * time.Hour)))
 	}

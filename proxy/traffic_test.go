@@ -38,13 +38,30 @@ func TestTraffic(t *testing.T) {
 	}
 }
 
+// Anyone can invent the name of a bucket, so only existing buckets have a counter.
+func TestTrafficCountsRefusals(t *testing.T) {
+	w := newBucket(t)
+	w.secret = "wrong"
+	w.must(testRequest{method: "PUT", path: "/bucket/key"}, 403)
+	w.must(testRequest{method: "PUT", path: "/invented/key"}, 403)
+
+	got := w.endpoint.Traffic()
+	var refused int64
+	for _, h := range got.Hours {
+		refused += h.Refused
+	}
+	if refused != 2 || len(got.Refused) != 1 || got.Refused["bucket"] != 1 {
+		t.Errorf("%d refusals, by bucket %v", refused, got.Refused)
+	}
+}
+
 func TestTrafficCoversOneDay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrafficCounter()
 		rq := newRequest(nil, new(http.Request))
-		c.count(rq, nil) // not authenticated
+		c.count(rq, "", nil) // not authenticated
 		rq.accessKey = new(NewAccessKey("app", "secret", nil, ""))
-		c.count(rq, nil)
+		c.count(rq, "", nil)
 		used := time.Now()
 
 		for age := range TrafficHours + 2 {

@@ -57,6 +57,9 @@ type S3 struct {
 
 	NoBackup []string `toml:"no_backup,omitempty"` // buckets that are not backed up unless they have a Folder; "*" matches anything
 
+	LogNames       bool     `toml:"log_names,omitempty"`       // the log has the names of objects
+	TrustedProxies []string `toml:"trusted_proxies,omitempty"` // addresses or networks of reverse proxies whose X-Forwarded-For is believed
+
 	err error // see Check
 }
 
@@ -87,6 +90,18 @@ func (s3 *S3) OnLoopback() bool { return isLoopback(s3.Listen) }
 func (s3 *S3) OnAllInterfaces() bool {
 	host, _, err := net.SplitHostPort(s3.Listen)
 	return err == nil && (host == "" || net.ParseIP(host).IsUnspecified())
+}
+
+// ProxyNetworks returns TrustedProxies as networks. [S3.Check] reports those that are invalid, which contain no address.
+func (s3 *S3) ProxyNetworks() (networks []netip.Prefix) {
+	for _, text := range s3.TrustedProxies {
+		network, _ := netip.ParsePrefix(text)
+		if address, err := netip.ParseAddr(text); err == nil {
+			network = netip.PrefixFrom(address, address.BitLen())
+		}
+		networks = append(networks, network)
+	}
+	return networks
 }
 
 // S3Key holds the credentials and permissions of an S3 client.
@@ -247,6 +262,12 @@ func (s *Settings) completeS3(d document) {
 	s3.Region = cmp.Or(s3.Region, "us-east-1")
 	if s3.Domain != "" && !domainPattern.MatchString(s3.Domain) {
 		d.fail("s3.domain", `%q: want a host name without a port, such as "s3.example.org"`, s3.Domain)
+	}
+
+	for i, network := range s3.ProxyNetworks() {
+		if !network.IsValid() {
+			d.fail("s3.trusted_proxies", `%q: want an IP address, or a network such as "10.0.0.0/8"`, s3.TrustedProxies[i])
+		}
 	}
 
 	if len(s3.Keys) > 0 {

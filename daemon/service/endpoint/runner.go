@@ -258,6 +258,7 @@ func (runner *Runner) start(
 		Backend: target.ObjectBackend(), Keys: e.owner, Epoch: runner.epoch(e), Access: keys, Report: e.health.recordRequest,
 		StateDir: stateDir(c), Region: e.settings.Region, Domain: e.settings.Domain, Host: hostOf(e.settings),
 		Log: runner.log, Metrics: &runner.metrics, BucketChanged: runner.followBucket,
+		LogNames: e.settings.LogNames, TrustedProxies: e.settings.ProxyNetworks(),
 		TakeoverAdvice: fmt.Sprintf("Run %q for details.", action.ShowStatus),
 	})
 	return err

@@ -36,7 +36,7 @@ func (runner *Runner) Traffic() daemon.Traffic {
 	}
 
 	counted := e.Traffic()
-	t := daemon.Traffic{Since: counted.Since, LastUsed: counted.LastUsed}
+	t := daemon.Traffic{Since: counted.Since, LastUsed: counted.LastUsed, Refused: counted.Refused}
 	for _, h := range counted.Hours {
 		t.Hours = append(t.Hours, daemon.TrafficHour(h))
 	}

@@ -26,6 +26,8 @@ type BucketList struct {
 	Owner   *Owner
 	Buckets []BucketEntry `xml:"Buckets>Bucket"`
 	Prefix  string        `xml:",omitempty"`
+
+	ContinuationToken string `xml:",omitempty"` // of the next page
 }
 
 type BucketEntry struct {

@@ -72,11 +72,11 @@ var (
 	}
 	ErrEntityTooLarge = &Error{
 		Code: "EntityTooLarge", Status: 400,
-		Message: "Your proposed upload exceeds the maximum allowed object size.",
+		Message: "Your proposed upload exceeds the maximum allowed object size, which is 5 GiB in one request.",
 	}
 	ErrEntityTooSmall = &Error{
 		Code: "EntityTooSmall", Status: 400,
-		Message: "Your proposed upload is smaller than the minimum allowed size",
+		Message: "Your proposed upload is smaller than the minimum allowed size, which is 5 MiB for each part but the last.",
 	}
 	ErrIncompleteBody = &Error{
 		Code: "IncompleteBody", Status: 400,
@@ -129,7 +129,7 @@ var (
 	}
 	ErrKeyTooLong = &Error{
 		Code: "KeyTooLongError", Status: 400,
-		Message: "Your key is too long.",
+		Message: "Your key is too long. The limit is 1024 bytes.",
 	}
 	ErrMalformedXML = &Error{
 		Code: "MalformedXML", Status: 400,
@@ -140,9 +140,13 @@ var (
 		Message: "The request contained trailing data that was not well-formed or did not conform to our published " +
 			"schema.",
 	}
+	ErrMessageTooLong = &Error{
+		Code: "MaxMessageLengthExceeded", Status: 400,
+		Message: "Your request was too big. The limit for a body that is not an object is 2 MiB.",
+	}
 	ErrMetadataTooLarge = &Error{
 		Code: "MetadataTooLarge", Status: 400,
-		Message: "Your metadata headers exceed the maximum allowed metadata size",
+		Message: "Your metadata headers exceed the maximum allowed metadata size, which is 2 KiB for all x-amz-meta-* together.",
 	}
 	ErrMethodNotAllowed = &Error{
 		Code: "MethodNotAllowed", Status: 405,
@@ -214,7 +218,7 @@ var (
 var (
 	ErrFormTooLarge = &Error{
 		Code: "MaxPostPreDataLengthExceeded", Status: 400,
-		Message: "Your POST request fields preceding the upload file were too large.",
+		Message: "Your POST request fields preceding the upload file were too large. The limit is 20 KiB.",
 	}
 	ErrMalformedPOST = &Error{
 		Code: "MalformedPOSTRequest", Status: 400,

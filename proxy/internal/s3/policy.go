@@ -114,7 +114,7 @@ func (p *Policy) Check(fields map[string]string, now time.Time) error {
 	}
 
 	// The signature and the policy need no condition, because the policy cannot contain them.
-	allowed := map[string]bool{"x-amz-signature": true, "policy": true}
+	allowed := map[string]bool{"x-amz-signature": true, "policy": true, "awsaccesskeyid": true, "signature": true}
 	for _, c := range p.conditions {
 		if !c.holds(fields[c.field]) {
 			return deniedByPolicy("Policy Condition failed: %s of $%s is %q", c.operator, c.field, c.value)

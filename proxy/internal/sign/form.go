@@ -11,11 +11,11 @@ import (
 // must be in lower case. The caller must still check the policy itself, including its expiry time. Any error is an
 // *[s3.Error].
 func (v *Verifier) VerifyForm(fields map[string]string) (*Key, error) {
-	if fields["awsaccesskeyid"] != "" {
-		return nil, errVersion2
-	}
 	if fields["policy"] == "" {
 		return nil, s3.ErrAccessDenied
+	}
+	if id := fields["awsaccesskeyid"]; id != "" {
+		return v.verifyV2(id, fields["signature"], fields["policy"])
 	}
 
 	signed, err := time.Parse(amzDateLayout, fields["x-amz-date"])

@@ -1,4 +1,5 @@
-// Package sign verifies AWS Signature Version 4 in the headers, presigned URLs and upload forms of S3 requests.
+// Package sign verifies AWS Signature Version 4 in the headers, presigned URLs and upload forms of S3 requests, and
+// version 2 in the last two.
 //
 // [Verifier.Verify] authenticates a request without reading its body. [ChunkReader] then decodes an aws-chunked body
 // and verifies the signature of each chunk.
@@ -22,6 +23,9 @@ type Key struct {
 
 // NewKey returns the access key with this ID and secret.
 func NewKey(id, secret string) *Key { return &Key{ID: id, secret: func() string { return secret }} }
+
+// HasSecretOf reports whether k and other have the same secret.
+func (k *Key) HasSecretOf(other *Key) bool { return k.secret() == other.secret() }
 
 // secretOrDummy returns the secret, or a dummy for a nil Key, so that an unknown access key takes as long to reject as a
 // wrong signature.
@@ -79,13 +83,16 @@ func parsePayload(value string) (Payload, error) {
 // Verifier verifies requests. It accepts a signature for any region.
 type Verifier struct {
 	Key func(id string) *Key // nil if there is no such key
+
+	// BucketInHost is the bucket that the request's host name selects, if any. Version 2 signs it as a part of the path.
+	BucketInHost string
 }
 
 // Verified describes a verified request.
 type Verified struct {
 	Key     *Key
 	Payload Payload
-	Headers http.Header // x-amz-* headers that the query of a presigned URL contains
+	Headers http.Header // signed headers that the query of a presigned URL contains
 }
 
 // Verify checks the signature of r, in the header Authorization or in the query of a presigned URL. It returns who
@@ -100,7 +107,7 @@ func (v *Verifier) Verify(r *http.Request) (Verified, error) {
 			return Verified{}, err
 		}
 		return v.verifyV4(r, s, payload)
-	case q.Has("X-Amz-Algorithm") || q.Has("X-Amz-Signature") || q.Has("X-Amz-Credential"):
+	case isV4URL(q):
 		s, err := parsePresigned(q)
 		if err != nil {
 			return Verified{}, err
@@ -108,11 +115,26 @@ func (v *Verifier) Verify(r *http.Request) (Verified, error) {
 		signed, err := v.verifyV4(r, s, cmp.Or(payload, q.Get("X-Amz-Content-Sha256"), unsignedPayload))
 		signed.Headers = queryHeaders(q)
 		return signed, err
-	case q.Has("AWSAccessKeyId") && q.Has("Signature"):
-		return Verified{}, errVersion2
+	case isV2URL(q):
+		return v.verifyV2URL(r, q)
 	}
 	return Verified{}, s3.ErrAccessDenied
 }
+
+// IsSigned reports whether r claims to have a signature in its headers or its query, which may be invalid.
+func IsSigned(r *http.Request) bool {
+	if r.Header.Get("Authorization") != "" {
+		return true
+	}
+	q := r.URL.Query()
+	return isV4URL(q) || isV2URL(q)
+}
+
+func isV4URL(q url.Values) bool {
+	return q.Has("X-Amz-Algorithm") || q.Has("X-Amz-Signature") || q.Has("X-Amz-Credential")
+}
+
+func isV2URL(q url.Values) bool { return q.Has("AWSAccessKeyId") || q.Has("Signature") }
 
 // emptyCRC32 is the base64-encoded CRC32 of empty input.
 const emptyCRC32 = "AAAAAA=="
