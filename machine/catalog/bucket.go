@@ -201,6 +201,22 @@ func (b *bucketRestore) preview(plan Plan) Preview {
 	return p
 }
 
+// settingsNotes says which of the settings in the backup the restore of a whole bucket does not bring back.
+func (b *bucketRestore) settingsNotes() []report.Gap {
+	if len(b.OtherSettings) == 0 || b.entry.SnapshotPath != "/" {
+		return nil
+	}
+	var names []string
+	for _, setting := range b.OtherSettings {
+		names = append(names, string(setting))
+	}
+	return []report.Gap{{
+		Kind: report.Skipped,
+		Text: fmt.Sprintf("The bucket %q keeps its current settings, although its %s differed in this backup.", b.folder.Bucket, human.And(names)),
+		Hint: advice.Say("You can change them with an S3 client."),
+	}}
+}
+
 // examples names the first of count paths.
 func examples(paths []string, count int) string {
 	const shown = 3
@@ -233,7 +249,7 @@ func (cat *Catalog) previewBucket(ctx context.Context, f config.Folder, plan Pla
 
 	p := b.preview(plan)
 	p.Gaps = slices.Concat(plan.Gaps, FailedGaps(b.failures()), p.Gaps)
-	p.Notes = plan.Notes
+	p.Notes = slices.Concat(plan.Notes, b.settingsNotes())
 	return p, nil
 }
 
@@ -358,7 +374,7 @@ func (b *bucketRestore) resultOf(written bucket.Result, result *BucketResult, be
 	for _, name := range b.Unstable {
 		unstable = append(unstable, b.localPath(name))
 	}
-	done.Notes = report.UnstableNotes(unstable...)
+	done.Notes = append(report.UnstableNotes(unstable...), b.settingsNotes()...)
 
 	leftAlone := func(names []string, why string, hint advice.Hint) {
 		if len(names) == 0 {

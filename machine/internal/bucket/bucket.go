@@ -2,8 +2,8 @@
 // must be running.
 //
 // A bucket is presented as a directory tree in which each object is a file, with its headers, metadata and tags in an
-// extended attribute. A snapshot contains only the current version of each object; older versions are found in
-// earlier snapshots.
+// extended attribute. The bucket's settings are in an extended attribute of the root. A snapshot contains only the current
+// version of each object; older versions are found in earlier snapshots.
 //
 // A backup lists the whole bucket and then reads the changed objects one after another, so its snapshot shows a single
 // moment only if nobody has written meanwhile. [Source.CountChanges] finds that out.
@@ -11,6 +11,7 @@ package bucket
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -29,10 +30,11 @@ import (
 // Source is a bucket as it was listed by [Open]. It is the root directory of a backup.
 type Source struct {
 	dir
-	ctx     context.Context
-	client  *client
-	headers headerCache
-	owner   struct{ uid, gid uint32 } // the current user, because objects have no owner on this machine
+	ctx      context.Context
+	client   *client
+	settings Settings
+	headers  headerCache
+	owner    struct{ uid, gid uint32 } // the current user, because objects have no owner on this machine
 }
 
 // Open lists the named bucket, and returns it as a backup source.
@@ -50,6 +52,9 @@ func Open(ctx context.Context, settings config.S3, name string) (*Source, error)
 	s.source = s
 	s.owner.uid = uint32(os.Getuid())
 	s.owner.gid = uint32(os.Getgid())
+	if s.settings, err = c.settings(ctx); err != nil {
+		return nil, err
+	}
 	s.objects, err = c.list(ctx, "")
 	return s, err
 }
@@ -133,9 +138,14 @@ func (d *dir) Stat(name string, e *tree.Entry) error {
 	return nil
 }
 
-// Details does nothing, because an object's headers are only available once it is opened. [file.Details] adds them to
-// the entry.
-func (d *dir) Details(string, *tree.Entry) error { return nil }
+// Details adds the bucket's settings to the root. An object's headers are only available once it is opened, so [file.Details]
+// adds those.
+func (d *dir) Details(name string, e *tree.Entry) error {
+	if d.prefix != "" || name != "" {
+		return nil
+	}
+	return d.source.settings.addTo(e)
+}
 
 func (d *dir) Dir(name string) (tree.SourceDir, error) {
 	folder, _ := d.lookup(name)
@@ -145,6 +155,9 @@ func (d *dir) Dir(name string) (tree.SourceDir, error) {
 	return folder, nil
 }
 
+// getAttempts limits the attempts to open an object that clients keep replacing.
+const getAttempts = 3
+
 func (d *dir) File(name string) (tree.SourceFile, error) {
 	_, o := d.lookup(name)
 	if o == nil {
@@ -152,16 +165,17 @@ func (d *dir) File(name string) (tree.SourceFile, error) {
 	}
 
 	s := d.source
-	r, err := s.client.send(s.ctx, request{method: http.MethodGet, key: o.key})
+	content, now, err := s.client.get(s.ctx, o.key, o.tags)
+	for try := 1; errors.Is(err, errReplaced) && try < getAttempts; try++ {
+		content, now, err = s.client.get(s.ctx, o.key, o.tags)
+	}
 	if statusOf(err) == http.StatusNotFound {
 		return nil, fs.ErrNotExist
 	}
 	if err != nil {
 		return nil, fmt.Errorf("object %q: %w", o.key, err)
 	}
-
-	// Only a listing contains the tags.
-	return &file{ReadCloser: r.Body, source: s, state: stateOf(r, o.tags)}, nil
+	return &file{ReadCloser: content, source: s, state: now}, nil
 }
 
 func (d *dir) Close() error { return nil }

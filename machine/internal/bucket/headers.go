@@ -25,6 +25,16 @@ const (
 	// tagsHeader holds the tags of an object; see [encodeTags].
 	tagsHeader = "X-Amz-Tagging"
 
+	// checksumPrefix, followed by the name of an algorithm, is the header with an object's checksum. A backup keeps only the
+	// algorithm and the type, from which the gateway computes the same checksum again, and neither for [defaultAlgorithm].
+	checksumPrefix     = "X-Amz-Checksum-"
+	algorithmHeader    = checksumPrefix + "Algorithm"
+	checksumTypeHeader = checksumPrefix + "Type"
+	defaultAlgorithm   = "CRC64NVME"
+
+	// partsHeader is never sent. It holds the sizes of the parts of a multipart object; see [encodeParts].
+	partsHeader = "X-Coffer-Parts"
+
 	// lostHeader is the header with which the gateway marks an object that its target has lost or damaged.
 	lostHeader = "X-Coffer-Lost"
 )
@@ -34,6 +44,13 @@ var storedHeaders = []string{
 	"Cache-Control", "Content-Disposition", "Content-Encoding", "Content-Language", "Content-Type", "Expires",
 	"X-Amz-Storage-Class",
 }
+
+// listedHeaders are the headers that a listing reports too. A change to one of them makes the next backup read the object again,
+// even if it keeps its ETag and time.
+var listedHeaders = []string{tagsHeader, algorithmHeader}
+
+// lateHeaders are those that the backups of earlier releases lack.
+var lateHeaders = []string{"Expires", algorithmHeader, checksumTypeHeader}
 
 // headers holds an object's headers, metadata and tags, in the form in which a PUT sets them.
 type headers map[string]string
@@ -53,6 +70,11 @@ func stateOf(r *http.Response, tags string) state {
 		if strings.HasPrefix(name, "X-Amz-Meta-") || slices.Contains(storedHeaders, name) {
 			h[name] = r.Header.Get(name)
 		}
+		algorithm, isChecksum := strings.CutPrefix(name, checksumPrefix)
+		if algorithm = strings.ToUpper(algorithm); isChecksum && name != checksumTypeHeader && algorithm != defaultAlgorithm {
+			h[algorithmHeader] = algorithm
+			h[checksumTypeHeader] = r.Header.Get(checksumTypeHeader)
+		}
 	}
 	if tags != "" {
 		h[tagsHeader] = tags
@@ -64,7 +86,7 @@ func stateOf(r *http.Response, tags string) state {
 	return state{
 		size:     r.ContentLength,
 		modified: modified.Unix(),
-		hash:     hashOf(etag, tags),
+		hash:     hashOf(etag, h),
 		etag:     etag,
 		headers:  h,
 		lost:     r.Header.Get(lostHeader) != "",
@@ -98,13 +120,8 @@ func (h headers) encode() ([]byte, error) {
 // headersOf returns the headers that a backup has stored with the file e.
 func headersOf(e *tree.Entry) (headers, error) {
 	var stored map[string]string
-	for _, x := range e.Xattrs {
-		if x.Name != headersXattr {
-			continue
-		}
-		if err := json.Unmarshal(x.Value, &stored); err != nil {
-			return nil, fmt.Errorf("headers: %w", err)
-		}
+	if err := decodeXattr(e, headersXattr, &stored); err != nil {
+		return nil, fmt.Errorf("headers: %w", err)
 	}
 
 	h := make(headers, len(stored))
@@ -121,16 +138,28 @@ func headersOf(e *tree.Entry) (headers, error) {
 	return h, nil
 }
 
-// matches reports whether h are the headers that a backup has stored with the file e.
+// decodeXattr decodes the JSON in the named extended attribute of e into v, if there is such an attribute.
+func decodeXattr(e *tree.Entry, name string, v any) error {
+	i := slices.IndexFunc(e.Xattrs, func(x tree.Xattr) bool { return x.Name == name })
+	if i < 0 {
+		return nil
+	}
+	return json.Unmarshal(e.Xattrs[i].Value, v)
+}
+
+// matches reports whether h, from a HEAD, are the headers that a backup has stored with the file e.
 func (h headers) matches(e *tree.Entry) bool {
 	saved, err := headersOf(e)
 	if err != nil {
 		return false
 	}
 
-	// Until 1.0.0-rc.4, backups did not store this header, and later ones inherit the entries of unchanged objects.
-	if expires, ok := h["Expires"]; ok && saved["Expires"] == "" {
-		saved["Expires"] = expires
+	// The same content in other parts is the same object.
+	delete(saved, partsHeader)
+	for _, name := range lateHeaders {
+		if value, ok := h[name]; ok && saved[name] == "" {
+			saved[name] = value
+		}
 	}
 	return maps.Equal(h, saved)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"hash/crc64"
+	"maps"
 	"slices"
 	"sort"
 	"strings"
@@ -16,14 +17,28 @@ type version struct {
 	size     int64
 	modified int64 // seconds since 1970
 
-	// hash covers the ETag and the tags. The time alone would miss changes, because S3 reports whole seconds and does not
+	// hash covers the ETag and the [listedHeaders]. The time alone would miss changes, because S3 reports whole seconds and does not
 	// update the time when tags change.
 	hash uint64
 }
 
-// hashOf returns [version.hash] for an ETag without quotes, and tags in the form of [encodeTags].
-func hashOf(etag, tags string) uint64 {
-	return crc64.Checksum([]byte(etag+tags), crc64.MakeTable(crc64.ISO))
+// hashOf returns [version.hash] for an object with the headers h and an ETag without quotes.
+func hashOf(etag string, h headers) uint64 {
+	text := []byte(etag)
+	for _, name := range listedHeaders {
+		text = append(text, h[name]...)
+	}
+	return crc64.Checksum(text, crc64.MakeTable(crc64.ISO))
+}
+
+// objectOf converts an entry of a listing.
+func objectOf(o *minio.ObjectInfo) object {
+	h := headers{tagsHeader: encodeTags(o.UserTags)}
+	maps.Copy(h, o.UserMetadata)
+	if o.ChecksumAlgorithm != defaultAlgorithm {
+		h[algorithmHeader] = o.ChecksumAlgorithm
+	}
+	return object{key: o.Key, tags: h[tagsHeader], size: o.Size, modified: o.LastModified.Unix(), hash: hashOf(o.ETag, h)}
 }
 
 // object is an entry of a listing. It is kept small, because a backup holds one for each object in the bucket.
@@ -57,8 +72,7 @@ func (c *client) eachObject(ctx context.Context, prefix string, fn func(object))
 		if o.Err != nil {
 			return fmt.Errorf("listing bucket %q: %w", c.bucket, o.Err)
 		}
-		tags := encodeTags(o.UserTags)
-		fn(object{key: o.Key, tags: tags, size: o.Size, modified: o.LastModified.Unix(), hash: hashOf(o.ETag, tags)})
+		fn(objectOf(&o))
 	}
 
 	// A listing ends without an error when ctx is done.

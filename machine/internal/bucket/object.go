@@ -7,22 +7,14 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
-	"strconv"
-	"strings"
-	"time"
-
-	"github.com/minio/minio-go/v7"
 )
 
-// Objects larger than maxPut bytes are uploaded in parts of partSize bytes. Tests lower both.
-var (
-	maxPut   int64 = 5 << 30
-	partSize int64 = 1 << 30
-)
+// withChecksum makes a GET or HEAD return the object's checksum.
+var withChecksum = headers{"X-Amz-Checksum-Mode": "ENABLED"}
 
 // head returns the state of an object, or nil if it does not exist.
 func (c *client) head(ctx context.Context, key string) (*state, error) {
-	r, err := c.exchange(ctx, request{method: http.MethodHead, key: key})
+	r, err := c.exchange(ctx, request{method: http.MethodHead, key: key, header: withChecksum})
 	tags := ""
 	if err == nil && r.Header.Get("X-Amz-Tagging-Count") != "" {
 		tags, err = c.tags(ctx, key)
@@ -64,59 +56,43 @@ func (c *client) decode(ctx context.Context, q request, v any) error {
 
 // put stores an object with the headers h, on the given condition, and returns its ETag.
 func (c *client) put(ctx context.Context, key string, h, condition headers, content *io.SectionReader) (etag string, err error) {
-	if content.Size() > maxPut {
-		return c.putInParts(ctx, key, h, condition, content)
+	sizes, err := partsFor(content.Size(), h[partsHeader])
+	if err != nil {
+		return "", err
+	}
+	h = maps.Clone(h)
+	delete(h, partsHeader)
+	if sizes != nil {
+		return c.putInParts(ctx, key, h, condition, content, sizes)
 	}
 
-	all := maps.Clone(h)
-	maps.Copy(all, condition)
-	r, err := c.exchange(ctx, request{method: http.MethodPut, key: key, header: all, body: content})
+	// A PUT takes the algorithm in another header than a multipart upload does.
+	if algorithm, ok := h[algorithmHeader]; ok {
+		h["X-Amz-Sdk-Checksum-Algorithm"] = algorithm
+	}
+	maps.Copy(h, condition)
+	r, err := c.exchange(ctx, request{method: http.MethodPut, key: key, header: h, body: content})
 	if err != nil {
 		return "", err
 	}
 	return etagOf(r), nil
 }
 
-// putInParts is [client.put] with a multipart upload, whose completion carries the condition.
-func (c *client) putInParts(ctx context.Context, key string, h, condition headers, content *io.SectionReader) (etag string, err error) {
-	var upload struct {
-		ID string `xml:"UploadId"`
-	}
-	if err := c.decode(ctx, request{method: http.MethodPost, key: key, query: url.Values{"uploads": {""}}, header: h}, &upload); err != nil {
-		return "", err
+// get opens an object, whose tags come from a listing. The caller must close its content.
+func (c *client) get(ctx context.Context, key, tags string) (content io.ReadCloser, s state, err error) {
+	r, err := c.send(ctx, request{method: http.MethodGet, key: key, header: withChecksum})
+	if err != nil {
+		return nil, s, err
 	}
 
-	core := minio.Core{Client: c.Client}
-	defer func() {
-		if err != nil {
-			// If this fails too, the status counts the upload until it expires.
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
-			defer cancel()
-			_ = core.AbortMultipartUpload(ctx, c.bucket, key, upload.ID)
-		}
-	}()
-
-	var parts []minio.CompletePart
-	for offset := int64(0); offset < content.Size(); offset += partSize {
-		number := len(parts) + 1
-		r, err := c.exchange(ctx, request{
-			method: http.MethodPut,
-			key:    key,
-			query:  url.Values{"uploadId": {upload.ID}, "partNumber": {strconv.Itoa(number)}},
-			body:   io.NewSectionReader(content, offset, min(partSize, content.Size()-offset)),
-		})
-		if err != nil {
-			return "", err
-		}
-		parts = append(parts, minio.CompletePart{PartNumber: number, ETag: etagOf(r)})
+	s = stateOf(r, tags)
+	sizes, err := c.partSizes(ctx, key, s.etag)
+	if err != nil {
+		r.Body.Close()
+		return nil, s, err
 	}
-
-	var options minio.PutObjectOptions
-	if match, ok := condition["If-Match"]; ok {
-		options.SetMatchETag(strings.Trim(match, `"`))
-	} else {
-		options.SetMatchETagExcept("*")
+	if sizes != nil {
+		s.headers[partsHeader] = encodeParts(sizes)
 	}
-	info, err := core.CompleteMultipartUpload(ctx, c.bucket, key, upload.ID, parts, options)
-	return info.ETag, err
+	return r.Body, s, nil
 }

@@ -9,6 +9,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -24,13 +25,17 @@ import (
 // maxRetryDelay ends the retries of a request. The delays double, so all of them together take about twice as long.
 const maxRetryDelay = 4 * time.Second
 
-// request is an S3 request for one object.
+// request is an S3 request for one object, or for the bucket if it has no key.
 type request struct {
 	method string
 	key    string
 	query  url.Values
 	header headers
 	body   *io.SectionReader // may be nil
+}
+
+func bodyOf(text string) *io.SectionReader {
+	return io.NewSectionReader(strings.NewReader(text), 0, int64(len(text)))
 }
 
 // send sends a request, and repeats it for a few seconds while the gateway is unavailable. The caller must close the body of

@@ -73,6 +73,13 @@ type Restore struct {
 
 	Differences []*Difference // sorted by name; it includes modified objects in every mode
 
+	// NewSettings are those that the bucket gets if it has to be created, and are empty if it exists. The caller may remove
+	// some before [Restore.Write].
+	NewSettings Settings
+
+	// OtherSettings are those in the snapshot that the existing bucket does not have. A restore never replaces them.
+	OtherSettings []Setting
+
 	Failed   []report.FileError // objects or folders that the snapshot cannot supply, by their path in it
 	Unstable []string           // paths of the objects that the backup could not read, and of which it has an earlier copy
 
@@ -101,6 +108,9 @@ func Compare(
 
 	r := &Restore{from: from, mode: mode, client: c}
 	if r.prefix, err = prefixOf(from); err != nil {
+		return nil, err
+	}
+	if err := r.compareSettings(ctx); err != nil {
 		return nil, err
 	}
 	if c.exists {
@@ -141,6 +151,22 @@ func Compare(
 	r.addExtra(excluded)
 	slices.SortFunc(r.Differences, func(a, b *Difference) int { return strings.Compare(a.Name, b.Name) })
 	return r, nil
+}
+
+// compareSettings sets r.NewSettings or r.OtherSettings.
+func (r *Restore) compareSettings(ctx context.Context) error {
+	saved, err := settingsOf(&r.from.Snapshot.Root)
+	if err != nil {
+		return err
+	}
+	if !r.client.exists {
+		r.NewSettings = saved
+		return nil
+	}
+
+	now, err := r.client.settings(ctx)
+	r.OtherSettings = saved.missingFrom(now)
+	return err
 }
 
 // prefixOf returns [Restore.prefix] for a selection.

@@ -43,13 +43,16 @@ type Result struct {
 	Unsaved []string // objects that are left as they are because the backup for this restore lacks them
 }
 
-// Write removes the differences, and creates the bucket if necessary. It replaces or deletes an object only on the condition
-// that it still has the ETag with which it was saved, so a client's write is never lost. Objects that cannot be restored
-// are added to r.Failed. The result is valid even if there is an error.
+// Write removes the differences, and creates the bucket with r.NewSettings if necessary. It replaces or deletes an object only
+// on the condition that it still has the ETag with which it was saved, so a client's write is never lost. Objects that cannot be
+// restored are added to r.Failed. The result is valid even if there is an error.
 //
 // Unless the mode is [AddMissing], it finally lists the objects again, to find those that are no longer as in the snapshot.
 func (r *Restore) Write(ctx context.Context, progress func(report.Progress)) (Result, error) {
 	if err := r.client.create(ctx); err != nil {
+		return Result{}, err
+	}
+	if err := r.client.putSettings(ctx, r.NewSettings); err != nil {
 		return Result{}, err
 	}
 
@@ -198,7 +201,7 @@ func (r *Restore) put(ctx context.Context, d *Difference, condition headers, m *
 
 	content = io.NewSectionReader(meteredContent{content, m}, 0, content.Size())
 	etag, err := r.client.put(ctx, d.key, h, condition, content)
-	return outcome{kind: written, hash: hashOf(etag, h[tagsHeader])}, err
+	return outcome{kind: written, hash: hashOf(etag, h)}, err
 }
 
 func (r *Restore) result() (result Result) {
