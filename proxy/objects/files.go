@@ -57,7 +57,7 @@ func (s *Store) listFiles(ctx context.Context, loc location) ([]file, error) {
 }
 
 // allFiles returns the sequence numbers of all files that an object version or bucket may have in the backend. This
-// includes leftovers of failed requests. The current file comes last, so an interrupted deletion cannot leave an older
+// includes replaced files and leftovers of failed requests. The current file comes last, so an interrupted deletion cannot leave an older
 // file looking current.
 //
 // The parameter "known" is the current file's number, or 0 if there is none. Set "lost" if that file is missing or
@@ -67,6 +67,11 @@ func (s *Store) allFiles(ctx context.Context, loc location, known uint64, lost b
 	if known != 0 {
 		generations = []uint64{known}
 	}
+	replaced, err := s.replacedFiles(loc)
+	if err != nil {
+		return nil, err
+	}
+	generations = prependGenerations(generations, replaced)
 	generations = prependGenerations(generations, s.strays.files(loc))
 
 	// After a full comparison, only a lost version can have additional files, so the listing can usually be skipped.

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"coffer/internal/durable"
+	"coffer/proxy/internal/cache"
 	"coffer/proxy/internal/index"
 	"coffer/seal"
 	"coffer/upstream"
@@ -34,12 +35,20 @@ func (s *Store) PutPart(
 	part := &index.UploadedPart{Number: number}
 	in := &incomingPart{bucket: bucket, key: key, upload: u, objectKey: objectKey, body: body, part: part}
 
+	in.cached = s.cachePart(in)
+	defer in.cached.Close()
+
 	// Spool small parts, because the backend accepts a small part only as the last one. Also spool part 10,000: no part
 	// can follow it, so the footer must be added to it.
+	put := s.streamPart
 	if body.Size() < upstream.MinPart || number == upstream.MaxParts {
-		return part, s.spoolPart(ctx, in)
+		put = s.spoolPart
 	}
-	return part, s.streamPart(ctx, in)
+	if err := put(ctx, in); err != nil {
+		s.dropCachedParts(u, []index.UploadedPart{*part})
+		return part, err
+	}
+	return part, nil
 }
 
 // incomingPart is a part of an upload whose content is being received.
@@ -49,6 +58,7 @@ type incomingPart struct {
 	objectKey   *seal.ObjectKey
 	body        Body
 	part        *index.UploadedPart // the row for the index
+	cached      *cache.Writer       // gets a copy of the sealed part
 }
 
 // describePart records size, checksums and time of a part after its body was read.
@@ -86,7 +96,7 @@ func (s *Store) streamPart(ctx context.Context, in *incomingPart) error {
 		return wrapNoUpload(err)
 	})
 
-	sealer, err := in.objectKey.NewPartWriter(request, part.Number)
+	sealer, err := in.objectKey.NewPartWriter(io.MultiWriter(request, in.cached), part.Number)
 	if err != nil {
 		return request.abort(err)
 	}
@@ -151,7 +161,7 @@ func (s *Store) spoolPart(ctx context.Context, in *incomingPart) (err error) {
 // sealPart encrypts a part into f and syncs it.
 func sealPart(f *os.File, in *incomingPart) error {
 	buffered := bufio.NewWriterSize(f, 256<<10)
-	sealer, err := in.objectKey.NewPartWriter(buffered, in.part.Number)
+	sealer, err := in.objectKey.NewPartWriter(io.MultiWriter(buffered, in.cached), in.part.Number)
 	if err != nil {
 		return err
 	}
@@ -267,6 +277,7 @@ func (s *Store) Complete(ctx context.Context, w *Write, id string, selectParts P
 	if err := c.Commit(); err != nil {
 		return nil, err
 	}
+	s.dropCachedParts(u, all)
 	return o, s.removeSpool(all)
 }
 
@@ -370,6 +381,9 @@ func (s *Store) joinParts(
 		return err
 	}
 	sent = append(sent, upstream.Part{Number: number, ETag: etag})
-	_, err = s.backend.CompleteMultipart(ctx, name, u.BackendID, sent, upstream.PutOptions{})
-	return err
+	if _, err := s.backend.CompleteMultipart(ctx, name, u.BackendID, sent, upstream.PutOptions{}); err != nil {
+		return err
+	}
+	s.joinCachedParts(o, table, footer)
+	return nil
 }

@@ -101,10 +101,15 @@ func (s *Store) Put(ctx context.Context, w *Write, body Body) (*index.Object, er
 		return nil, err
 	}
 	o := w.object()
+	put := s.putStream
 	if size := body.Size(); size >= 0 && size <= maxSmallObject {
-		return o, s.putSmall(ctx, w, loc, body, o)
+		put = s.putSmall
 	}
-	return o, s.putStream(ctx, w, loc, body, o)
+	if err := put(ctx, w, loc, body, o); err != nil {
+		s.cache.Drop(o.ID)
+		return o, err
+	}
+	return o, nil
 }
 
 // putSmall encrypts and verifies the whole body in memory, and only then locks the key and sends it in a single
@@ -121,7 +126,13 @@ func (s *Store) putSmall(ctx context.Context, w *Write, loc location, body Body,
 	}
 	setContent(o, body.Digests())
 
-	send := func(ctx context.Context) error { return s.putSealed(ctx, loc, o, sealer, sealed) }
+	send := func(ctx context.Context) error {
+		if err := s.putSealed(ctx, loc, o, sealer, sealed); err != nil {
+			return err
+		}
+		s.cacheBytes(o.ID, 0, sealed.Bytes())
+		return nil
+	}
 	return s.replace(ctx, w, loc, o, nil, send)
 }
 
@@ -177,7 +188,9 @@ func (s *Store) putStream(ctx context.Context, w *Write, loc location, body Body
 		return err
 	})
 
-	sealer, err := key.NewWriter(request)
+	cached := s.cache.NewWriter(o.ID, 0, size)
+	defer cached.Close()
+	sealer, err := key.NewWriter(io.MultiWriter(request, cached))
 	if err != nil {
 		return request.abort(err)
 	}

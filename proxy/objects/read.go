@@ -168,7 +168,7 @@ func (s *Store) unchangedRow(v *Version) (*index.Object, error) {
 
 // Open returns a reader for n bytes of an object starting at off. It fetches only the chunks it needs, authenticates
 // all data before returning it, and also verifies the footer when reading the whole object. On disk targets, it
-// repairs damage in memory using parity.
+// repairs damage in memory using parity. It always asks the backend, unlike [Store.OpenCached].
 func (s *Store) Open(ctx context.Context, v *Version, off, n int64) (io.ReadCloser, error) {
 	body, err := s.openOnce(ctx, v, off, n)
 	switch {
@@ -182,26 +182,35 @@ func (s *Store) Open(ctx context.Context, v *Version, off, n int64) (io.ReadClos
 
 	resume := func(done int64) (io.ReadCloser, error) {
 		ctx := upstream.WithRepair(ctx)
-
-		// A range does not include the footer, which a read of the whole object must verify.
-		if n == v.Object.Size {
-			if _, err := seal.OpenObject(ctx, s.source(v.loc, v.Object), v.Object.SealedSize, s.keys, ""); err != nil {
-				return nil, err
-			}
+		if err := s.checkFooterOnResume(ctx, v, n, done); err != nil {
+			return nil, err
 		}
 		return s.openOnce(ctx, v, off+done, n-done)
 	}
 	return &repairingReader{ReadCloser: body, resume: resume}, nil
 }
 
-// repairingReader switches to a parity-repaired read when it first encounters damage.
+// checkFooterOnResume verifies the footer if a read of n bytes is a read of the whole object, and continues as a range after
+// done bytes. A range does not include the footer.
+func (s *Store) checkFooterOnResume(ctx context.Context, v *Version, n, done int64) error {
+	if n != v.Object.Size || done == 0 {
+		return nil
+	}
+	return s.readOrRepair(ctx, func(ctx context.Context) error {
+		_, err := seal.OpenObject(ctx, s.source(v.loc, v.Object), v.Object.SealedSize, s.keys, "")
+		return err
+	})
+}
+
+// repairingReader switches to another source when it first encounters damage: from the cache to the backend, or from the
+// backend to its parity.
 type repairingReader struct {
 	io.ReadCloser
 	resume func(done int64) (io.ReadCloser, error) // nil once it has been used
 	done   int64
 }
 
-// recover tries to resume the read with parity repair after err, and returns nil if it can continue.
+// recover tries to resume the read after err, and returns nil if it can continue.
 func (r *repairingReader) recover(err error) error {
 	if r.resume == nil || !isDamage(err) {
 		return err
@@ -248,6 +257,11 @@ func (r *repairingReader) WriteTo(w io.Writer) (total int64, err error) {
 // openOnce is like [Store.Open], but does not retry when it finds damage. It repairs data from parity only if ctx has
 // repair enabled.
 func (s *Store) openOnce(ctx context.Context, v *Version, off, n int64) (io.ReadCloser, error) {
+	return s.decrypt(ctx, v, s.source(v.loc, v.Object), off, n)
+}
+
+// decrypt returns a reader for n bytes of v starting at off, which gets the sealed bytes from src.
+func (s *Store) decrypt(ctx context.Context, v *Version, src seal.Source, off, n int64) (io.ReadCloser, error) {
 	if !v.Object.HasMetadata() {
 		return nil, errUnreadable
 	}
@@ -260,7 +274,7 @@ func (s *Store) openOnce(ctx context.Context, v *Version, off, n int64) (io.Read
 	if err != nil {
 		return nil, err
 	}
-	object, err := key.Object(s.source(v.loc, v.Object), parts, seal.Record{})
+	object, err := key.Object(src, parts, seal.Record{})
 	if err != nil {
 		return nil, err
 	}

@@ -203,9 +203,23 @@ func (w *world) deleteVersions() (string, request) {
 	record := func(confirmed bool) {
 		for _, n := range names {
 			w.deleted(n, confirmed)
+			if confirmed {
+				w.checkErased(n)
+			}
 		}
 	}
 	return fmt.Sprint("delete ", names), request{send, record}
+}
+
+// checkErased fails the test if the target still has confirmed content of a deleted version, unless it has brought that back.
+func (w *world) checkErased(n index.Name) {
+	e, files := w.expectation(n), w.filesOf(n)
+	for _, f := range e.saved {
+		_, _, isAttributeFile := w.current.store.splitAttributeName(f.Name)
+		if slices.Contains(files, f.Name) && !isAttributeFile && !e.ghosts[f.content] {
+			w.fail("%v is deleted, but the target has %q", n, f.content)
+		}
+	}
 }
 
 var spareBucket = index.Name{Bucket: "spare"}

@@ -83,7 +83,8 @@ type gateway struct {
 	keys  *seal.Keys
 	first uint64 // see [Epoch]
 	link  *link
-	store *Store // nil while it is stopped
+	store *Store     // nil while it is stopped
+	later *postponed // the deletions that follow the answers of store
 }
 
 func newWorld(t *testing.T, seed uint64) *world {
@@ -129,8 +130,10 @@ func (w *world) must(err error) {
 
 func (w *world) takeStep(harmReplica bool) {
 	switch n := w.rand.IntN(100); {
-	case n < 50:
+	case n < 46:
 		w.serve()
+	case n < 50:
+		w.deleteReplaced()
 	case n < 60:
 		w.maintain()
 	case n < 64:
@@ -176,9 +179,10 @@ func (w *world) open(g *gateway, isOwner func() bool) (err error) {
 		}
 		return first, number, nil
 	}
+	g.later = new(postponed)
 	g.store, err = Open(w.ctx, Config{
 		Backend: g.link, Keys: g.keys, Dir: g.dir, Log: zap.NewNop(), Epoch: epoch, EpochInterval: time.Hour,
-		maxRewrite: simulatedMaxRewrite,
+		maxRewrite: simulatedMaxRewrite, background: g.later,
 	})
 	return err
 }
@@ -213,6 +217,7 @@ func (w *world) stop(g *gateway, clean bool) {
 	w.log("stop; clean: ", clean)
 	g.store = nil
 	if clean {
+		g.later.run()
 		w.must(s.Close())
 	} else {
 		w.must(s.release())
@@ -269,6 +274,15 @@ func (w *world) serve() {
 	w.attempt(what, r.send, r.record)
 }
 
+// deleteReplaced lets the gateway catch up with the deletions that follow its answers.
+func (w *world) deleteReplaced() {
+	run := func(*Store) error {
+		w.current.later.run()
+		return nil
+	}
+	w.attempt("delete replaced files", run, func(bool) {})
+}
+
 // housekeeping is [Store.Maintain] with a comparison, and sometimes with a new base.
 func (w *world) housekeeping() func(*Store) error {
 	newBase := w.rand.IntN(2) == 0
@@ -313,6 +327,7 @@ func (w *world) pauseAndReplace() {
 		w.log("resume")
 		w.heal(old)
 		<-done
+		old.later.run()
 		old.store.Maintain(w.ctx)
 		for _, n := range w.names {
 			if _, err := old.store.Delete(w.ctx, DeleteRequest{Bucket: n.Bucket, Key: n.Key, ID: index.VersionID(n.Version)}); err == nil {

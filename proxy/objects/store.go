@@ -49,6 +49,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"coffer/internal/disk"
+	"coffer/proxy/internal/cache"
 	"coffer/proxy/internal/index"
 	"coffer/seal"
 	"coffer/upstream"
@@ -97,10 +98,16 @@ type Config struct {
 	Epoch   Epoch    // nil: nobody else writes to the backend
 	Rebuild *Rebuild // receives the progress of [Open]; may be nil
 
+	// CacheDir is the directory of the cache, which no other store may use at the same time, and CacheSize its limit in bytes. A
+	// size of 0 empties the directory, and the zero values mean that there is no cache.
+	CacheDir  string
+	CacheSize int64
+
 	// EpochInterval is how long a result of Epoch is relied on. It is for tests, and 0 means five seconds.
 	EpochInterval time.Duration
 
-	maxRewrite int64 // see [Store.usesAttributeFile]; 0 means maxSmallObject
+	maxRewrite int64      // see [Store.usesAttributeFile]; 0 means maxSmallObject
+	background background // nil means goroutines
 }
 
 // Epoch returns the number of the current epoch, a period in which this gateway is the backend's only writer, and
@@ -121,6 +128,9 @@ type Store struct {
 	locks   keyLocks
 	epoch   epochGuard
 	replica replica
+	cache   *cache.Cache
+
+	background background
 
 	maxRewrite int64 // see [Config]
 
@@ -178,8 +188,12 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 		opened:  time.Now().Round(0),
 		replica: replica{turn: semaphore.NewWeighted(1), others: make(map[string]bool)},
 
+		cache: cache.Open(c.CacheDir, c.CacheSize, c.Log),
+
 		maxRewrite: cmp.Or(c.maxRewrite, maxSmallObject),
+		background: cmp.Or(c.background, newGoroutines()),
 	}
+	ix.OnDrop(s.cache.Drop)
 	s.epoch.life, s.epoch.stop = context.WithCancel(context.WithoutCancel(ctx))
 	if err := s.prepare(ctx, complete, cmp.Or(c.Rebuild, new(Rebuild))); err != nil {
 		return nil, errors.Join(err, s.release())
@@ -214,12 +228,15 @@ func (s *Store) Damaged() bool { return s.index.Damaged() }
 
 // Close brings the replica up to date if it can, and closes the store. No other method may run during or after Close.
 func (s *Store) Close() error {
+	s.AwaitDeletions()
 	s.storeLastDelta()
 	return s.release()
 }
 
 // release closes the store without writing to the backend.
 func (s *Store) release() error {
+	s.epoch.stop()
+	s.AwaitDeletions()
 	s.epoch.close()
 	return s.index.Close()
 }
@@ -227,15 +244,18 @@ func (s *Store) release() error {
 // Maintain resolves writes with an unknown outcome, updates the replica and removes abandoned uploads. On the first call and
 // daily thereafter, it also runs [Store.Compare]. Call it every minute.
 func (s *Store) Maintain(ctx context.Context) {
+	s.cache.Trim()
+
 	// Each task runs even if an earlier one has failed.
 	intentsErr := s.resolveAll(ctx)
 	deltaErr := s.storeDelta(ctx)
 	uploadsErr := s.expireUploads(ctx)
 	straysErr := s.reconcileStrays(ctx, time.Now().Add(-MaxBackendLag))
+	replacedErr := s.retryReplaced(ctx)
 	dailyErr := s.maintainDaily(ctx)
 	compactionErr := s.maintainReplica(ctx)
 
-	err := errors.Join(intentsErr, deltaErr, uploadsErr, straysErr, dailyErr, compactionErr)
+	err := errors.Join(intentsErr, deltaErr, uploadsErr, straysErr, replacedErr, dailyErr, compactionErr)
 	if err != nil && ctx.Err() == nil {
 		s.log.Warn("store cleanup failed; will retry", zap.Error(err))
 	}
@@ -256,7 +276,7 @@ func (s *Store) maintainReplica(ctx context.Context) error {
 	return err
 }
 
-// maintainDaily runs the tasks that list the backend, if they are due.
+// maintainDaily runs the tasks that read the whole index or list the backend, if they are due.
 func (s *Store) maintainDaily(ctx context.Context) error {
 	// Use the wall clock, because the monotonic clock stops during sleep.
 	now := time.Now().Round(0)
@@ -264,6 +284,7 @@ func (s *Store) maintainDaily(ctx context.Context) error {
 		return nil
 	}
 
+	cacheErr := s.sweepCache(ctx)
 	compareErr := s.Compare(ctx, nil)
 	upgradeErr := s.upgradeBuckets(ctx)
 	sweepErr := s.sweepUploads(ctx)
@@ -274,7 +295,7 @@ func (s *Store) maintainDaily(ctx context.Context) error {
 	if compareErr != nil || !s.compared.Load() {
 		s.lastDailyRun = now.Add(MaxBackendLag - 24*time.Hour)
 	}
-	return errors.Join(compareErr, upgradeErr, sweepErr)
+	return errors.Join(cacheErr, compareErr, upgradeErr, sweepErr)
 }
 
 // Free space required on the state directory's disk, in bytes, because the index aborts the process if it cannot
@@ -292,6 +313,10 @@ func (s *Store) CheckSpace(removal bool) error {
 	}
 
 	free, _, err := disk.Space(s.dir)
+	if err == nil && free < need {
+		s.cache.Trim()
+		free, _, err = disk.Space(s.dir)
+	}
 	if err != nil {
 		return fmt.Errorf("checking free space in the state folder: %w", err)
 	}

@@ -111,6 +111,7 @@ func (s *testStore) put(key string, data []byte) error {
 		return err
 	}
 	_, err := s.Put(s.t.Context(), w, content(data))
+	s.AwaitDeletions()
 	return err
 }
 

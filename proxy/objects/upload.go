@@ -136,6 +136,7 @@ func (s *Store) endUpload(ctx context.Context, bucket, key string, u *index.Uplo
 	if err := c.Commit(); err != nil {
 		return err
 	}
+	s.dropCachedParts(u, parts)
 	return s.removeSpool(parts)
 }
 

@@ -104,7 +104,7 @@ func (s *Store) replacedVersion(loc location, newest *index.Object) (*index.Obje
 }
 
 // writeVersion stores the object version o, replacing the old version if there is one. It runs the callback to create
-// the new backend file, updates the index, and deletes the previous file. The caller must hold the key's lock and
+// the new backend file, updates the index, and has the previous file deleted. The caller must hold the key's lock and
 // have called [Store.resolve].
 func (s *Store) writeVersion(ctx context.Context, loc location, old, o *index.Object, parts []seal.PartInfo,
 	do backendChange) error {
@@ -121,19 +121,39 @@ func (s *Store) writeVersion(ctx context.Context, loc location, old, o *index.Ob
 		}
 		replaced = prependGenerations(replaced, listed)
 	}
+	if old != nil && o.DeleteMarker {
+		due, err := s.replacedFiles(loc)
+		if err != nil {
+			return err
+		}
+		replaced = prependGenerations(replaced, due)
+	}
 
 	// All attempts to complete an upload share one file name, which the index may already have adopted. Do not delete
 	// it.
 	replaced = slices.DeleteFunc(replaced, func(file uint64) bool { return file == o.FileGeneration })
 
-	updateIndex := func(c *index.Batch) { c.ReplaceObject(loc.bucket, loc.key, old, o, parts) }
+	updateIndex := func(c *index.Batch) {
+		c.ReplaceObject(loc.bucket, loc.key, old, o, parts)
+		for _, generation := range replaced {
+			c.PutReplacedFile(loc.replacedFile(generation))
+		}
+	}
 	if err := s.write(ctx, loc.intent(o.FileGeneration), do, updateIndex); err != nil {
 		return err
 	}
 
-	// The write succeeded, so leave a failed deletion for Maintain to retry.
-	if s.deleteFiles(ctx, loc, replaced) == nil {
-		s.deleteAttributeFiles(ctx, attributeNames(loc, old))
+	if len(replaced) == 0 {
+		return nil
+	}
+
+	// A delete marker confirms a deletion, so it waits for the files. So does the rare write that leaves an attribute file, which
+	// the index does not record.
+	attributeFiles := attributeNames(loc, old)
+	deleteReplaced := func() { s.deleteReplaced(loc, replaced, attributeFiles) }
+	mustWait := o.DeleteMarker || len(attributeFiles) > 0
+	if mustWait || !s.background.tryGo(deleteReplaced) {
+		deleteReplaced()
 	}
 	return nil
 }

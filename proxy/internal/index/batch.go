@@ -15,7 +15,8 @@ type Batch struct {
 	index    *Index
 	batch    *pebble.Batch
 	resolved []Name
-	changed  []Name // for the journal
+	changed  []Name          // for the journal
+	dropped  []seal.ObjectID // for [Index.OnDrop]
 	err      error
 }
 
@@ -49,7 +50,10 @@ func (b *Batch) delete(key []byte) {
 // ReplaceObject adds the version o and its part table, and removes old if it is not nil.
 func (b *Batch) ReplaceObject(bucket, key string, old, o *Object, parts []seal.PartInfo) {
 	if old != nil {
-		b.DropObject(bucket, key, old)
+		b.deleteRows(bucket, key, old)
+	}
+	if old != nil && old.ID != o.ID {
+		b.dropped = append(b.dropped, old.ID)
 	}
 	b.MarkObject(bucket, key, o, o.Lost, o.Fingerprint)
 	b.noteChange(Name{bucket, key, o.Version})
@@ -85,6 +89,11 @@ func (b *Batch) MarkObject(bucket, key string, o *Object, lost bool, fingerprint
 
 // DropObject removes a version.
 func (b *Batch) DropObject(bucket, key string, o *Object) {
+	b.deleteRows(bucket, key, o)
+	b.dropped = append(b.dropped, o.ID)
+}
+
+func (b *Batch) deleteRows(bucket, key string, o *Object) {
 	b.delete(versionKey(rowObject, bucket, key, o.Generation))
 	b.delete(pointerKey(bucket, key, o.VersionID()))
 	if o.PartCount > 0 {
@@ -136,6 +145,11 @@ func (b *Batch) finish(options *pebble.WriteOptions) error {
 		return err
 	}
 	b.index.commits.Add(1)
+	if onDrop := b.index.onDrop; onDrop != nil {
+		for _, id := range b.dropped {
+			onDrop(id)
+		}
+	}
 
 	// [Index.NextGeneration] commits while holding the lock, so take it only if there are intents to remove.
 	if len(b.resolved) == 0 {

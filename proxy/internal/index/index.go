@@ -58,6 +58,7 @@ type Index struct {
 	hasUnidentified atomic.Bool
 	commits         atomic.Uint64
 	journal         journal
+	onDrop          func(seal.ObjectID) // may be nil
 
 	mu sync.Mutex // guards the fields below
 
@@ -361,6 +362,10 @@ func (ix *Index) NextGeneration() (uint64, error) {
 	ix.generation = next
 	return next, nil
 }
+
+// OnDrop makes the index call fn after each commit that removes a version, with the ID of its content, which copies share. Call
+// it before the index is used concurrently.
+func (ix *Index) OnDrop(fn func(seal.ObjectID)) { ix.onDrop = fn }
 
 // Damaged reports whether reading the index has shown that it is damaged.
 func (ix *Index) Damaged() bool { return ix.damaged.Load() }

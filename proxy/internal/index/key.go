@@ -17,6 +17,7 @@ const (
 	rowTombstone    = 'x' // a version or bucket that was deleted
 	rowJournal      = 'j' // a version that has changed since the last base of the replica
 	rowReplicaFile  = 'f' // a file of the replica
+	rowReplacedFile = 'r' // a file that is yet to be deleted
 	rowUpload       = 'u' // an unfinished upload
 	rowUploadedPart = 'p' // a part of an unfinished upload
 	rowIntent       = 'i' // a write whose result may be unknown
