@@ -45,6 +45,7 @@ func lockDisks(t testing.TB) (unlock func()) {
 // Loop creates a loop device of a size such as "64M", and formats it with the command mkfs. It returns the device.
 func (m *Machine) Loop(size, mkfs string) string {
 	m.T.Helper()
+	need.Programs(m.T, strings.Fields(mkfs)[0])
 	need.Disks(m.T)
 	image := filepath.Join(m.T.TempDir(), "disk.img")
 	device := strings.TrimSpace(m.Sh(fmt.Sprintf("truncate -s %s %s; %s %[2]s >&2; losetup --find --show %[2]s", size, image, mkfs)))
