@@ -89,7 +89,11 @@ func openBackups(ctx context.Context, b upstream.Backend, keys ...seal.Key) (dis
 		return diskContents{}, cmp.Or(problem, errors.New("there are no backups yet"))
 	}
 
-	c.addMachines(ctx, all)
+	// Only a note with the newest key counts, because an older key may be stolen.
+	moves, err := keyring.ReadMoveNotes[policy.MoveNote](ctx, b, keys[0].Repository(target))
+	problem = errors.Join(problem, err)
+
+	c.addMachines(ctx, all, moves)
 	if errors.Is(problem, report.ErrVersion) {
 		c.addGap(fmt.Sprintf("Some backups here need a newer coffer, so files may be old or missing: %v.", problem))
 	} else if problem != nil {
@@ -109,12 +113,15 @@ func (c *diskContents) addGap(text string) {
 
 // addMachines adds the folders of every machine that has not been replaced, as a recovery of that machine would choose
 // them. The user cannot select snapshots in this program, so those that may be forged are added too, as another machine.
-func (c *diskContents) addMachines(ctx context.Context, all []policy.Backup) {
+func (c *diskContents) addMachines(ctx context.Context, all []policy.Backup, moves []policy.MoveNote) {
 	slices.SortStableFunc(all, func(a, b policy.Backup) int { return snapshot.OldestFirst(a.Snapshot, b.Snapshot) })
 	all = policy.WithoutUnfinishedFirst(all)
 
 	var untrustedLists [][]policy.Backup
 	for _, last := range currentMachines(all) {
+		if note, moved := policy.LastMove(moves, last); moved {
+			c.addGap(note.Describe("this disk"))
+		}
 		trusted, untrusted := policy.SplitUntrusted(withCommonPaths(policy.Lineage(all, last)), policy.Overlap)
 		c.addFolders(ctx, last.Host, unwrapBackups(trusted))
 		if len(untrusted) > 0 {

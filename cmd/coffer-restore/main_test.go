@@ -186,7 +186,7 @@ func TestOlderKeys(t *testing.T) {
 		}
 
 		var c diskContents
-		c.addMachines(t.Context(), all)
+		c.addMachines(t.Context(), all, nil)
 		got := ""
 		for _, s := range c.saved {
 			got += s.machine + map[bool]string{true: " new", false: " old"}[s.repo == newer] + s.Time.Format(" 2 ")
@@ -212,7 +212,7 @@ func TestRenamedMachine(t *testing.T) {
 	}
 
 	var c diskContents
-	c.addMachines(t.Context(), all)
+	c.addMachines(t.Context(), all, nil)
 	if len(c.saved) != 1 || c.saved[0].Host != "desktop" {
 		t.Errorf("got %+v, want the backup under the new name", c.saved)
 	}
@@ -238,7 +238,7 @@ func TestForgedEnclosingFolder(t *testing.T) {
 	}
 
 	var c diskContents
-	c.addMachines(t.Context(), all)
+	c.addMachines(t.Context(), all, nil)
 	got := make(map[string]*backup.Repo)
 	for _, s := range c.saved {
 		got[s.machine] = s.repo
@@ -534,6 +534,42 @@ func TestNewerSnapshot(t *testing.T) {
 	}
 	_, err = os.Stat(filepath.Join(to, "vm", files, "key"))
 	testfiles.Must(t, err)
+}
+
+// A disk that "target move" has replaced says so, until the machine uses it again.
+func TestReplacedDisk(t *testing.T) {
+	disk, files, state := t.TempDir(), t.TempDir(), t.TempDir()
+	b, err := folder.Create(disk)
+	testfiles.Must(t, err)
+	defer b.Close()
+	key := seal.NewKey()
+	keys := key.Repository(seal.NewID())
+	repo, err := backup.Open(backup.Config{Backend: keyring.Repository(b, keys.RepositoryID()), Keys: keys, StateDir: state})
+	testfiles.Must(t, err)
+	testfiles.Write(t, files, "key", []byte(keyring.PaperText(key)))
+
+	backUp := func() *snapshot.Snapshot {
+		s, _, err := repo.Backup(t.Context(), backup.BackupOptions{Source: "files", Path: files, Host: "vm"})
+		testfiles.Must(t, err)
+		return s
+	}
+	restore := func() (string, int) {
+		out, _, status := testuser.New(t).Run("coffer-restore", "-from", disk, "-paper-key", filepath.Join(files, "key"), t.TempDir())
+		return out, status
+	}
+
+	last := backUp()
+	note := policy.MoveNote{Since: time.Now(), Place: "the disk Blue", Machines: []string{last.MachineID}, Order: last.Order()}
+	testfiles.Must(t, keyring.AddMoveNote(t.Context(), b, keys, note))
+	if out, status := restore(); status != 1 || !strings.Contains(out, "at the new place: the disk Blue") || strings.Contains(out, "✓") {
+		t.Errorf("status %d:\n%s", status, out)
+	}
+
+	testfiles.Write(t, files, "letter", "Dear Anna,")
+	backUp()
+	if out, status := restore(); status != 0 {
+		t.Errorf("after a later backup, status %d:\n%s", status, out)
+	}
 }
 
 // Another machine has backups only with the older key, and the copy of this key on the disk is damaged.
