@@ -75,19 +75,25 @@ func (m *Machine) ConfirmKeep(k config.Keep) error {
 	return nil
 }
 
-// Retention returns the policy in force, and records it. If there is no record yet, as after an upgrade or a recovery, it
-// takes the previous policy from the latest snapshot.
+// Retention returns the policy in force, and records it.
 func (m *Machine) Retention(ctx context.Context, repo *Repository) (snapshot.Retention, error) {
+	inForce, err := m.recordKeep(ctx, repo)
+	return RetentionPolicy(inForce), err
+}
+
+// recordKeep returns the policy in force, and tries to record it. If there is no record yet, as after an upgrade or a recovery,
+// it takes the previous policy from the latest snapshot. With an error, the policy keeps everything.
+func (m *Machine) recordKeep(ctx context.Context, repo *Repository) (config.Keep, error) {
 	recorded, err := m.recordedKeep()
 	if err != nil || m.Settings.IgnoresKeep() {
 		// This is not a policy that the user has chosen, so it is not recorded.
-		return RetentionPolicy(config.Keep{All: true}), nil
+		return config.Keep{All: true}, nil
 	}
 
 	previous := recorded
 	if previous == nil {
 		if previous, err = m.keepOfLastSnapshot(ctx, repo); err != nil {
-			return snapshot.Retention{}, err
+			return config.Keep{All: true}, err
 		}
 	}
 
@@ -104,7 +110,7 @@ func (m *Machine) Retention(ctx context.Context, repo *Repository) (snapshot.Ret
 			m.Log.Warn("could not record the retention policy", zap.Error(err))
 		}
 	}
-	return RetentionPolicy(inForce), nil
+	return inForce, nil
 }
 
 // keepOfLastSnapshot returns the policy that was in force at this machine's latest snapshot, or else the one in the

@@ -39,15 +39,15 @@ func (m *Machine) settingsText() string {
 
 // exportSettings returns the JSON-encoded [SavedSettings] for a snapshot, skipping unreadable secrets. It returns nil
 // if the configuration is unreadable, because a backup without it is better than none.
-func (m *Machine) exportSettings(withSecrets bool) []byte {
+func (m *Machine) exportSettings(keepInForce config.Keep, withSecrets bool) []byte {
 	text := m.settingsText()
 	if text == "" {
 		return nil
 	}
 
 	saved := SavedSettings{Settings: text, Secrets: make(map[string]string), Targets: make(map[string]string)}
-	if m.KeepNeedsConfirmation() {
-		saved.KeepInForce = new(m.KeepInForce())
+	if m.Settings.Keep.KeepsLess(keepInForce) {
+		saved.KeepInForce = &keepInForce
 	}
 	for _, t := range m.targets {
 		if id := t.State().ID; id != zeroID {

@@ -117,6 +117,14 @@ func TestPreviousPolicyKeepsHistory(t *testing.T) {
 			_, _, err := m.Targets()[1].Backup(p.T.Context(), folder, m.BackupOptions(folder))
 			p.Check(err)
 		},
+		"an upgrade, after which the record cannot be written": func(p historyUser) {
+			p.Check(os.Remove(record(p)))
+			p.Check(os.Remove(record(p) + ".lock"))
+			p.Check(os.Mkdir(record(p)+".lock", 0o700))
+			p.setKeep("daily = 1")
+			p.saveChange("with the new policy")
+			p.Check(os.Remove(record(p) + ".lock"))
+		},
 		"a damaged record": func(p historyUser) {
 			p.Check(os.WriteFile(record(p), []byte("{"), 0o600))
 			p.setKeep("daily = 1")
