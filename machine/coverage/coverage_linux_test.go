@@ -11,59 +11,29 @@ import (
 	"golang.org/x/sys/unix"
 
 	"coffer/internal/config"
-	"coffer/internal/disk"
 	"coffer/internal/ignore"
 	"coffer/machine"
 	"coffer/machine/coverage"
 	"coffer/machine/setup"
 	"coffer/test/testfiles"
+	"coffer/test/testsystem"
 	"coffer/test/testuser"
 )
-
-func mountDisk(t *testing.T, dir string, files ...string) {
-	t.Helper()
-	testfiles.Must(t, os.MkdirAll(dir, 0o700))
-	testfiles.Must(t, unix.Mount("disk", dir, "tmpfs", 0, ""))
-	for _, name := range files {
-		testfiles.Write(t, dir, name, "data")
-	}
-}
-
-// enterOwnSystem makes an empty file system the root of this isolated process until the test ends.
-func enterOwnSystem(t *testing.T) {
-	root := t.TempDir()
-	mountDisk(t, root, "etc/fstab", "proc/x", "tmp/x", "sys/block/x")
-	testfiles.Must(t, unix.Mount("/proc", root+"/proc", "", unix.MS_BIND|unix.MS_REC, ""))
-	outside, err := os.Open("/")
-	testfiles.Must(t, err)
-	testfiles.Must(t, unix.Chroot(root))
-	t.Cleanup(func() {
-		testfiles.Must(t, outside.Chdir())
-		testfiles.Must(t, unix.Chroot("."))
-		testfiles.Must(t, unix.Unmount(root, unix.MNT_DETACH))
-	})
-}
-
-// plugIn mounts a disk that sysfs shows on USB.
-func plugIn(t *testing.T, dir string, files ...string) {
-	mountDisk(t, dir, files...)
-	testfiles.Must(t, os.Symlink("../devices/pci0000:00/usb1/1-1/block/sdb", "/sys/block/"+disk.Drives(dir)[0]))
-}
 
 func TestWholeMachineAsksAboutHiddenDisks(t *testing.T) {
 	if !testuser.Isolate(t) {
 		return
 	}
-	enterOwnSystem(t)
-	mountDisk(t, "/mnt/data", "photos/one")
-	mountDisk(t, "/mnt/blank", "lost+found/1")
-	mountDisk(t, "/mnt/backup")
-	mountDisk(t, "/media/films", "one")
-	mountDisk(t, "/run/media/anna/Windows", "boot.ini")
+	testsystem.Enter(t)
+	testsystem.MountDisk(t, "/mnt/data", "photos/one")
+	testsystem.MountDisk(t, "/mnt/blank", "lost+found/1")
+	testsystem.MountDisk(t, "/mnt/backup")
+	testsystem.MountDisk(t, "/media/films", "one")
+	testsystem.MountDisk(t, "/run/media/anna/Windows", "boot.ini")
 	testfiles.Write(t, "/mnt", "plain/file", "data")
-	plugIn(t, "/media/anna/Stick", "slides")
-	plugIn(t, "/mnt/stick", "slides")
-	plugIn(t, "/mnt/usb", "archive")
+	testsystem.PlugIn(t, "/media/anna/Stick", "slides")
+	testsystem.PlugIn(t, "/mnt/stick", "slides")
+	testsystem.PlugIn(t, "/mnt/usb", "archive")
 	testfiles.Write(t, "/etc", "fstab", "LABEL=usb /mnt/usb ext4 nofail 0 2\nLABEL=stick /mnt/stick vfat noauto\n")
 
 	whole, err := setup.NewFolder("/")
@@ -99,7 +69,7 @@ func TestOnlyTheDesktopsTrashIsLeftOut(t *testing.T) {
 	if !testuser.Isolate(t) {
 		return
 	}
-	enterOwnSystem(t)
+	testsystem.Enter(t)
 	for _, name := range []string{"srv/film/Trash/script", "home/anna/.local/share/Trash/files/old", "srv/node_modules/icons/Trash/x"} {
 		testfiles.Write(t, "/", name, "data")
 	}
@@ -183,13 +153,13 @@ func TestBlankDiskKeepsOldFiles(t *testing.T) {
 	}
 	unmount := func(dir string) { testfiles.Must(t, unix.Unmount(dir, unix.MNT_DETACH)) }
 
-	mountDisk(t, home, "letter")
+	testsystem.MountDisk(t, home, "letter")
 	defer unmount(home)
 	card := filepath.Join(home, "card")
-	mountDisk(t, card, "photos/one", "photos/two")
+	testsystem.MountDisk(t, card, "photos/one", "photos/two")
 	wantMissing("at first")
 
-	mountDisk(t, card)
+	testsystem.MountDisk(t, card)
 	wantMissing("with a blank disk", card)
 	for i := range 5 {
 		testfiles.Write(t, card, fmt.Sprint("photos/new", i), "new")
@@ -201,7 +171,7 @@ func TestBlankDiskKeepsOldFiles(t *testing.T) {
 	testfiles.Must(t, os.RemoveAll(card+"/photos"))
 	wantMissing("after a deletion")
 
-	mountDisk(t, home)
+	testsystem.MountDisk(t, home)
 	defer unmount(home)
 	testfiles.Must(t, os.Mkdir(home+"/lost+found", 0o700))
 	wantMissing("with a blank disk for the folder", home)
