@@ -98,6 +98,10 @@ type Config struct {
 	Epoch   Epoch    // nil: nobody else writes to the backend
 	Rebuild *Rebuild // receives the progress of [Open]; may be nil
 
+	// Changed, if not nil, is called after each change to a key, or to a bucket if key is empty. That precedes the result of
+	// the write, so it must be quick. What [Open] imports is not reported.
+	Changed func(bucket, key string)
+
 	// CacheDir is the directory of the cache, which no other store may use at the same time, and CacheSize its limit in bytes. A
 	// size of 0 empties the directory, and the zero values mean that there is no cache.
 	CacheDir  string
@@ -198,6 +202,7 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 	if err := s.prepare(ctx, complete, cmp.Or(c.Rebuild, new(Rebuild))); err != nil {
 		return nil, errors.Join(err, s.release())
 	}
+	ix.OnChange(c.Changed)
 	return s, nil
 }
 

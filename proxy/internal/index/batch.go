@@ -17,6 +17,7 @@ type Batch struct {
 	resolved []Name
 	changed  []Name          // for the journal
 	dropped  []seal.ObjectID // for [Index.OnDrop]
+	visible  []Name          // for [Index.OnChange]
 	err      error
 }
 
@@ -56,6 +57,7 @@ func (b *Batch) ReplaceObject(bucket, key string, old, o *Object, parts []seal.P
 		b.dropped = append(b.dropped, old.ID)
 	}
 	b.MarkObject(bucket, key, o, o.Lost, o.Fingerprint)
+	b.noteVisible(bucket, key)
 	b.noteChange(Name{bucket, key, o.Version})
 	b.set(pointerKey(bucket, key, o.VersionID()), o.Generation)
 	if o.PartCount > 0 {
@@ -66,6 +68,7 @@ func (b *Batch) ReplaceObject(bucket, key string, old, o *Object, parts []seal.P
 // UpdateObject replaces the row of a version that keeps its file.
 func (b *Batch) UpdateObject(bucket, key string, o *Object) {
 	b.set(versionKey(rowObject, bucket, key, o.Generation), o)
+	b.noteVisible(bucket, key)
 	b.noteChange(Name{bucket, key, o.Version})
 }
 
@@ -90,6 +93,7 @@ func (b *Batch) MarkObject(bucket, key string, o *Object, lost bool, fingerprint
 // DropObject removes a version.
 func (b *Batch) DropObject(bucket, key string, o *Object) {
 	b.deleteRows(bucket, key, o)
+	b.noteVisible(bucket, key)
 	b.dropped = append(b.dropped, o.ID)
 }
 
@@ -105,10 +109,23 @@ func (b *Batch) deleteRows(bucket, key string, o *Object) {
 }
 
 // PutBucket adds or replaces a bucket.
-func (b *Batch) PutBucket(name string, bucket *Bucket) { b.set(bucketKey(name), bucket) }
+func (b *Batch) PutBucket(name string, bucket *Bucket) {
+	b.set(bucketKey(name), bucket)
+	b.noteVisible(name, "")
+}
 
 // DropBucket removes a bucket.
-func (b *Batch) DropBucket(name string) { b.delete(bucketKey(name)) }
+func (b *Batch) DropBucket(name string) {
+	b.delete(bucketKey(name))
+	b.noteVisible(name, "")
+}
+
+// noteVisible records that clients may see another object under key after the commit, or other settings if key is empty.
+func (b *Batch) noteVisible(bucket, key string) {
+	if b.index.onChange != nil {
+		b.visible = append(b.visible, Name{Bucket: bucket, Key: key})
+	}
+}
 
 // PutUpload adds an unfinished upload.
 func (b *Batch) PutUpload(bucket, key string, u *Upload) { b.set(uploadKey(bucket, key, u.ID), u) }
@@ -145,6 +162,9 @@ func (b *Batch) finish(options *pebble.WriteOptions) error {
 		return err
 	}
 	b.index.commits.Add(1)
+	for _, n := range b.visible {
+		b.index.onChange(n.Bucket, n.Key)
+	}
 	if onDrop := b.index.onDrop; onDrop != nil {
 		for _, id := range b.dropped {
 			onDrop(id)

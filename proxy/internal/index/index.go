@@ -58,7 +58,8 @@ type Index struct {
 	hasUnidentified atomic.Bool
 	commits         atomic.Uint64
 	journal         journal
-	onDrop          func(seal.ObjectID) // may be nil
+	onDrop          func(seal.ObjectID)      // may be nil
+	onChange        func(bucket, key string) // may be nil
 
 	mu sync.Mutex // guards the fields below
 
@@ -366,6 +367,10 @@ func (ix *Index) NextGeneration() (uint64, error) {
 // OnDrop makes the index call fn after each commit that removes a version, with the ID of its content, which copies share. Call
 // it before the index is used concurrently.
 func (ix *Index) OnDrop(fn func(seal.ObjectID)) { ix.onDrop = fn }
+
+// OnChange makes the index call fn after each commit that adds, changes or removes a version of a key, or a bucket, for which
+// the key is empty. Call it before the index is used concurrently.
+func (ix *Index) OnChange(fn func(bucket, key string)) { ix.onChange = fn }
 
 // Damaged reports whether reading the index has shown that it is damaged.
 func (ix *Index) Damaged() bool { return ix.damaged.Load() }
