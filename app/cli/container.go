@@ -41,6 +41,7 @@ func (c *cli) containerCommand() *cobra.Command {
   COFFER_LIVE_DBS     space-separated directories of databases whose files are copied while they run
   COFFER_BUCKET       the name of the bucket and of its access key
   COFFER_NO_BACKUP    "true" leaves out the bucket's backup, which takes its size on each target
+  COFFER_CACHE_SIZE   the space for the gateway's cache in the volume, such as 5GiB or 0
   COFFER_SECRET_KEY   the secret for that access key
   COFFER_PAPER_KEY    the output of "coffer container key"
   COFFER_METRICS      the address for Prometheus, such as 0.0.0.0:9422

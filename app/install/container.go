@@ -46,6 +46,7 @@ const (
 	metricsVariable  = "COFFER_METRICS"
 	bucketVariable   = "COFFER_BUCKET"
 	noBackupVariable = "COFFER_NO_BACKUP"
+	cacheVariable    = "COFFER_CACHE_SIZE"
 	secretVariable   = "COFFER_SECRET_KEY"
 	paperKeyVariable = "COFFER_PAPER_KEY"
 )
@@ -67,6 +68,7 @@ type ContainerSettings struct {
 	metrics   string               // the address to listen on; may be empty
 	bucket    string               // may be empty
 	backup    gateway.BackupChoice // of the bucket
+	cacheSize *config.Size         // nil leaves the setting as it is
 	secret    string
 	key       seal.Key
 
@@ -134,6 +136,9 @@ func ReadContainerSettings(s *op.Session, login targets.Login) (c ContainerSetti
 		return c, errhint.Do(err, "All variables", action.ExplainContainer)
 	}
 	if c.backup, err = backupChoiceFromEnv(); err != nil {
+		return c, err
+	}
+	if c.cacheSize, err = cacheSizeFromEnv(); err != nil {
 		return c, err
 	}
 	if c.secret, err = secretFromEnv(s, secretVariable); err != nil {
@@ -318,7 +323,25 @@ func ApplyContainerSettings(ctx context.Context, s *op.Session, c *ContainerSett
 			return nil, fmt.Errorf("%s: %w", metricsVariable, err)
 		}
 	}
+	if old := m.Settings.S3.CacheSize; c.cacheSize != nil && (old == nil || *old != *c.cacheSize) {
+		if err := config.Edit(s.ConfigFile, func(cfg *config.Settings) { cfg.S3.CacheSize = c.cacheSize }); err != nil {
+			return nil, fmt.Errorf("%s: %w", cacheVariable, err)
+		}
+	}
 	return s.OpenToWrite()
+}
+
+// cacheSizeFromEnv returns the size of the gateway's cache, or nil if the variable is not set.
+func cacheSizeFromEnv() (*config.Size, error) {
+	text := os.Getenv(cacheVariable)
+	if text == "" {
+		return nil, nil
+	}
+	size, err := config.ParseSize(text)
+	if err != nil {
+		return nil, op.Usagef("%s: %v", cacheVariable, err)
+	}
+	return &size, nil
 }
 
 // addContainerFolder adds the folder at path, unless m has it. It returns the machine with the new settings.

@@ -98,7 +98,7 @@ func checkUnit(field string, value, written any) error {
 			return fmt.Errorf(`%d is not a time of day: write it as in "08:00"`, number)
 		}
 
-	case Size:
+	case Size, *Size:
 		if isSmallNumber(text) || number < 0 {
 			return needsUnit("500MB")
 		}
@@ -114,6 +114,14 @@ func checkUnit(field string, value, written any) error {
 		}
 	}
 	return nil
+}
+
+// ParseSize parses a size by the rules of the settings file, so it refuses a small number without a unit.
+func ParseSize(text string) (size Size, err error) {
+	if err := size.UnmarshalText([]byte(text)); err != nil {
+		return 0, err
+	}
+	return size, checkUnit("", size, text)
 }
 
 // mayBeMonths reports whether a duration ends with an "m" that no hours before it identify as minutes.

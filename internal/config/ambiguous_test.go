@@ -37,6 +37,7 @@ func TestAmbiguousValuesAreIgnored(t *testing.T) {
 		{folder, "scan = 3600", "folder[0].scan: 3600 has no unit"},
 		{folder, "exclude_larger = 500", "folder[0].exclude_larger: 500 has no unit"},
 		{folder, "exclude_larger = '500'", "folder[0].exclude_larger: 500 has no unit"},
+		{"[s3]\n", "cache_size = 500", "s3.cache_size: 500 has no unit"},
 		{"[keep]\n", "within = 30", "keep.within: 30 has no unit"},
 		{"[keep]\n", "within = '12m'", `:2:1: keep.within: "12m" could mean minutes or months`},
 		{"[keep]\ndaily = 1\n", "within = '12 m'", "could mean minutes or months"},
@@ -133,6 +134,14 @@ func TestKeepUnion(t *testing.T) {
 			if both := a.Union(b); both.KeepsLess(a) || both.KeepsLess(b) || both.All != (a.All || b.All) {
 				t.Errorf("%v and %v: got %v", a, b, both)
 			}
+		}
+	}
+}
+
+func TestParseSize(t *testing.T) {
+	for text, want := range map[string]Size{"0": 0, "5GiB": 5 << 30, "2000000": 2e6, "5": -1, "-1": -1, "5Gi x": -1, "1,5GB": -1} {
+		if got, err := ParseSize(text); (err != nil) != (want < 0) || (err == nil && got != want) {
+			t.Errorf("%q: got %d, %v", text, got, err)
 		}
 	}
 }

@@ -169,11 +169,12 @@ func SetAccessKey(file string, t Target) error {
 // yet, it is pinned to the first one, so that reordering the targets is harmless.
 //
 // An empty address turns the gateway off. This removes its settings and access keys, and stops backups of its buckets.
-// The target name is kept, so that the objects can be found again later, and so is the list of declined backups.
+// The target name is kept, so that the objects can be found again later, and so are the size of the cache and the list
+// of declined backups.
 func SetS3Listen(file, listen string) error {
 	return Edit(file, func(s *Settings) {
 		if listen == "" {
-			s.S3 = S3{Target: s.S3.Target, NoBackup: s.S3.NoBackup}
+			s.S3 = S3{Target: s.S3.Target, CacheSize: s.S3.CacheSize, NoBackup: s.S3.NoBackup}
 			s.Folders = slices.DeleteFunc(s.Folders, func(f Folder) bool { return f.Bucket != "" })
 			return
 		}

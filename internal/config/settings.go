@@ -55,6 +55,8 @@ type S3 struct {
 	Domain     string  `toml:"domain,omitempty"`      // host name of the gateway; allows BUCKET.DOMAIN
 	Keys       []S3Key `toml:"key,omitempty"`         // access keys of the clients that may use the S3 gateway
 
+	CacheSize *Size `toml:"cache_size,omitempty"` // of the objects on the local disk; 0: none; default: 1GiB if the target is remote
+
 	NoBackup []string `toml:"no_backup,omitempty"` // buckets that are not backed up unless they have a Folder; "*" matches anything
 
 	LogNames       bool     `toml:"log_names,omitempty"`       // the log has the names of objects
