@@ -2,17 +2,10 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"fmt"
-	"io"
-	"net"
 	"slices"
-	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
-
-	"golang.org/x/time/rate"
 
 	"coffer/test/bench"
 	"coffer/test/testminio"
@@ -23,7 +16,6 @@ import (
 const (
 	roundTrip = 40 * time.Millisecond
 	bandwidth = 100e6 / 8 // bytes per second in each direction
-	packet    = 32 << 10
 )
 
 // letter is the file that changes between backups.
@@ -36,8 +28,8 @@ var cloudSteps = []string{"first", "change", "unchanged", "restore", "one-file",
 func cloud(t *testing.T, rep int) {
 	source, server := makeSource(t, "cloud"), testminio.Start(t)
 	distant := *server
-	var direct atomic.Bool
-	distant.Endpoint = "http://" + relay(t, strings.TrimPrefix(server.Endpoint, "http://"), &direct)
+	link := &bench.Link{RoundTrip: roundTrip, Bandwidth: bandwidth}
+	distant.Endpoint = link.To(t, server.Endpoint)
 	tools := newTools(t, &distant, source.Home)
 	if rep%2 == 1 {
 		slices.Reverse(tools)
@@ -62,11 +54,11 @@ func cloud(t *testing.T, rep int) {
 		fresh.Sh("find out -name letter | xargs grep -q Anna")
 	}
 
-	direct.Store(true)
+	link.Direct.Store(true)
 	for _, o := range tools {
 		o.addSnapshots(source)
 	}
-	direct.Store(false)
+	link.Direct.Store(false)
 	for _, o := range tools {
 		measure(o.onNewMachine(&distant, source.Home), server, "cloud/list", "list")
 	}
@@ -120,61 +112,5 @@ func reportCloud() {
 		if name := "cloud/" + step + "/wall"; samples["restic "+name] != nil {
 			bench.Want(name, samples.Median("coffer "+name)/samples.Median("restic "+name), "<=", cmp.Or(limits[step], tie))
 		}
-	}
-}
-
-// relay returns an address that forwards connections to the given one, with a delay and a common bandwidth limit. It
-// does not model TCP's slow start or the loss of packets. Connections that are made while direct is set have no delay.
-func relay(t *testing.T, to string, direct *atomic.Bool) (address string) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	t.Cleanup(func() { l.Close() })
-	up, down := rate.NewLimiter(bandwidth, 4*packet), rate.NewLimiter(bandwidth, 4*packet)
-
-	serve := func(client net.Conn) {
-		defer client.Close()
-		delay := roundTrip / 2
-		if direct.Load() {
-			delay = 0
-		}
-		time.Sleep(2 * delay) // the handshake
-		server, err := net.Dial("tcp", to)
-		if err != nil {
-			return
-		}
-		go forward(server, client, up, delay)
-		forward(client, server, down, delay)
-	}
-	go func() {
-		for client, err := l.Accept(); err == nil; client, err = l.Accept() {
-			go serve(client)
-		}
-	}()
-	return l.Addr().String()
-}
-
-// forward copies one direction of a connection, and then closes dst.
-func forward(dst io.WriteCloser, src io.Reader, limit *rate.Limiter, delay time.Duration) {
-	type delayed struct {
-		data []byte
-		due  time.Time
-	}
-	inFlight := make(chan delayed, 256)
-	go func() {
-		defer close(inFlight)
-		for {
-			data := make([]byte, packet)
-			n, err := src.Read(data)
-			if err != nil || limit.WaitN(context.Background(), n) != nil {
-				return
-			}
-			inFlight <- delayed{data[:n], time.Now().Add(delay)}
-		}
-	}()
-
-	defer dst.Close()
-	for p := range inFlight {
-		time.Sleep(time.Until(p.due))
-		_, _ = dst.Write(p.data) // the other direction notices a broken connection
 	}
 }

@@ -1,14 +1,18 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"math/rand/v2"
 	"net/http"
 	"sync"
+	"time"
 
 	"github.com/minio/minio-go/v7/pkg/signer"
 	"golang.org/x/sync/errgroup"
+
+	"coffer/test/bench"
 )
 
 // workload is a series of equal requests that every target must answer.
@@ -16,6 +20,7 @@ type workload struct {
 	name, method string
 	prefix       string // of the keys
 	count        int
+	clients      int   // that send them at once; 0 means parallel
 	size         int64 // bytes of each request
 	within       int64 // if not 0, the requests read random ranges of the first object, which has this size
 
@@ -24,7 +29,11 @@ type workload struct {
 	maxCPU   float64 // as a multiple of rclone in the same run
 }
 
-const parallel = 16 // concurrent requests
+// Numbers of concurrent requests.
+const (
+	parallel   = 16
+	maxClients = 128
+)
 
 // workloads returns the workloads of the benchmark. Each GET reads the objects of the previous PUT.
 func workloads(scale float64) []workload {
@@ -44,9 +53,18 @@ func workloads(scale float64) []workload {
 	}
 }
 
+// measure runs w, and returns the seconds of wall time and of o's CPU time.
+func (w workload) measure(o *target) (wall, cpu float64) {
+	before, began := bench.ExactCPU(o.process), time.Now()
+	must(o.machine.T, w.run(o))
+	wall = time.Since(began).Seconds()
+	o.peak = max(o.peak, bench.Used(o.process).Peak)
+	return wall, bench.ExactCPU(o.process) - before
+}
+
 func (w workload) run(o *target) error {
 	var g errgroup.Group
-	g.SetLimit(parallel)
+	g.SetLimit(cmp.Or(w.clients, parallel))
 	random := rand.New(rand.NewPCG(2, 2))
 	for i := range w.count {
 		key, byteRange := fmt.Sprint("bench/", w.prefix, i), ""
@@ -62,7 +80,7 @@ func (w workload) run(o *target) error {
 }
 
 var client = &http.Client{Transport: &http.Transport{
-	MaxIdleConnsPerHost: parallel, DisableCompression: true, ReadBufferSize: 64 << 10, WriteBufferSize: 64 << 10,
+	MaxIdleConnsPerHost: maxClients, DisableCompression: true, ReadBufferSize: 64 << 10, WriteBufferSize: 64 << 10,
 }}
 
 // copyBuffers saves CPU time in the client, because the servers run on the same processors.

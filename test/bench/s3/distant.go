@@ -1,0 +1,119 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"text/tabwriter"
+	"time"
+
+	"coffer/test/bench"
+)
+
+// roundTrip is the distance between the provider and everything else.
+const roundTrip = 20 * time.Millisecond
+
+// step is a workload at a distance, with coffer's goals as multiples of the speed of another target. 0 means no goal.
+type step struct {
+	workload
+	overMinIO, overRclone float64
+}
+
+// phases returns the steps before and after the gateways are restarted without their caches.
+func phases(rep int) (warm, cold []step) {
+	small := func(name, method string, clients, each int) workload {
+		return workload{
+			name: fmt.Sprint(name, "-", clients), method: method, prefix: fmt.Sprintf("%d-%d/", rep, clients),
+			clients: clients, count: clients * max(int(float64(each)**scale), 1), size: 4 << 10,
+		}
+	}
+	for _, goals := range []struct {
+		clients, each              int
+		put, overRclone, cachedGet float64
+	}{{1, 40, 0.92, 2.4, 15}, {16, 30, 0.9, 1.9, 0}, {maxClients, 10, 0.6, 2.3, 2.3}} {
+		put := step{small("put", "PUT", goals.clients, goals.each), goals.put, goals.overRclone}
+		get := step{workload: small("cached-get", "GET", goals.clients, goals.each), overMinIO: goals.cachedGet}
+		warm = append(warm, put, get)
+		if goals.clients == 1 {
+			warm = append(warm, step{workload: small("overwrite", "PUT", 1, goals.each)})
+		}
+		cold = append(cold, step{workload: small("uncached-get", "GET", goals.clients, goals.each)})
+	}
+	return warm, cold
+}
+
+// distant measures objects of 4 KiB with few and many clients, and counts the requests that reach the provider.
+func distant(t *testing.T) {
+	_, targets := startTargets(t, roundTrip, "minio", "coffer", "rclone", "rclone-vfs")
+	samples := bench.Samples{}
+	measure := func(o *target, steps []step) {
+		for _, s := range steps {
+			before := o.settle()
+			wall, cpu := s.measure(o)
+			name, count := s.name+" "+o.name, float64(s.count)
+			samples.Add(name, count/wall)
+			samples.Add(name+" cpu", cpu*1e6/count)
+			samples.Add(name+" requests", float64(o.settle()-before)/count)
+		}
+	}
+
+	for rep := range *reps {
+		warm, cold := phases(rep)
+		for i := range targets {
+			o := targets[(i+rep)%len(targets)]
+			measure(o, warm)
+			o.emptyCache()
+			measure(o, cold)
+		}
+	}
+
+	warm, cold := phases(0)
+	steps := append(warm, cold...)
+	printTable(steps, targets, samples)
+	for _, s := range steps {
+		s.report(samples)
+	}
+	bench.Want("20ms/overwrite-1/speed-over-put", samples.Median("overwrite-1 coffer")/samples.Median("put-1 coffer"), ">=", 0.95)
+}
+
+func printTable(steps []step, targets []*target, samples bench.Samples) {
+	fmt.Println("\nObjects of 4 KiB a second at 20 ms, by number of clients (requests to the provider and µs of CPU for each):")
+	table := tabwriter.NewWriter(os.Stdout, 0, 0, 3, ' ', 0)
+	for _, o := range targets {
+		fmt.Fprint(table, "\t", o.name)
+	}
+	for _, s := range steps {
+		fmt.Fprint(table, "\n", s.name)
+		for _, o := range targets {
+			name := s.name + " " + o.name
+			fmt.Fprintf(table, "\t%.0f (%.2f, %.0f)", samples.Median(name), samples.Median(name+" requests"), samples.Median(name+" cpu"))
+		}
+	}
+	fmt.Fprintln(table)
+	table.Flush()
+	fmt.Print("rclone-vfs has --vfs-cache-mode full, with which it acknowledges writes before they are stored.\n\n")
+}
+
+func (s step) report(samples bench.Samples) {
+	speedOver := func(other string, goal float64) {
+		ratio := samples.Median(s.name+" coffer") / samples.Median(s.name+" "+other)
+		figure("20ms/"+s.name+"/speed-over-"+other, ratio, ">=", goal)
+	}
+	speedOver("minio", s.overMinIO)
+	speedOver("rclone", s.overRclone)
+	speedOver("rclone-vfs", 0)
+	if *base != "" {
+		speedOver("base", minSpeedOverBase)
+	}
+
+	// The remainder allows for the renewal of the claim and for the replica.
+	limit := 1.1
+	switch {
+	case strings.HasPrefix(s.name, "cached"):
+		limit = 0.1
+	case strings.HasPrefix(s.name, "overwrite"):
+		limit = 2.1
+	}
+	bench.Want("20ms/"+s.name+"/requests", samples.Median(s.name+" coffer requests"), "<=", limit)
+}
