@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"fmt"
+	"strconv"
 	"time"
 
 	"coffer/internal/action"
@@ -12,11 +13,12 @@ import (
 // BucketStatus describes a bucket of the S3 gateway. With very many objects, the amounts can be some minutes old.
 type BucketStatus struct {
 	Name        string    `json:"name"`
-	BackedUp    bool      `json:"backed_up"`           // the settings have a backup for it
-	Objects     Amount    `json:"objects"`             // the current versions, which are what a backup copies
-	OldVersions Amount    `json:"old_versions"`        // only in a versioned bucket
-	Uploads     Amount    `json:"unfinished_uploads"`  // multipart uploads that are neither completed nor aborted
-	LastWrite   time.Time `json:"last_write,omitzero"` // of the newest version that still exists
+	BackedUp    bool      `json:"backed_up"`              // the settings have a backup for it
+	PublicReads bool      `json:"public_reads,omitempty"` // its owner allows clients to publish objects
+	Objects     Amount    `json:"objects"`                // the current versions, which are what a backup copies
+	OldVersions Amount    `json:"old_versions"`           // only in a versioned bucket
+	Uploads     Amount    `json:"unfinished_uploads"`     // multipart uploads that are neither completed nor aborted
+	LastWrite   time.Time `json:"last_write,omitzero"`    // of the newest version that still exists
 }
 
 // Amount is a number of objects, versions or uploads, and their size.
@@ -80,4 +82,18 @@ func (h EndpointHealth) BackupAdvice() advice.Hint {
 		subject = fmt.Sprintf("The bucket %q and %s are", names[0], human.Count(others, "other"))
 	}
 	return advice.Do(subject+" not backed up. To change this", action.BackUpBucket.For(names[0]))
+}
+
+// PublicNotice says which buckets allow public reads. It returns "" if there are none.
+func (h EndpointHealth) PublicNotice() string {
+	var names []string
+	for _, b := range h.Buckets {
+		if b.PublicReads {
+			names = append(names, strconv.Quote(b.Name))
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("Public reads are allowed in %s.", human.And(names))
 }

@@ -162,12 +162,15 @@ func copyAttributes(write, requested *objects.Write, rq *request, src *objects.V
 
 	switch rq.Header.Get("X-Amz-Tagging-Directive") {
 	case "", "COPY":
-		write.Headers = s3.SetTags(write.Headers, current.Headers[s3.TagsAttribute])
+		write.Headers = s3.WithAttribute(write.Headers, s3.TagsAttribute, current.Headers[s3.TagsAttribute])
 	case "REPLACE":
-		write.Headers = s3.SetTags(write.Headers, requested.Headers[s3.TagsAttribute])
+		write.Headers = s3.WithAttribute(write.Headers, s3.TagsAttribute, requested.Headers[s3.TagsAttribute])
 	default:
 		return s3.ErrInvalidArgument.WithMessage("Unknown tagging directive.")
 	}
+
+	// A copy never inherits the ACL.
+	write.Headers = s3.WithAttribute(write.Headers, s3.ACLAttribute, requested.Headers[s3.ACLAttribute])
 
 	// S3 refuses to copy an object to itself without a change.
 	bucket, key := src.Key()

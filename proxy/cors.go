@@ -8,8 +8,8 @@ import (
 	"coffer/proxy/internal/s3"
 )
 
-// corsRule applies to all buckets. Allowing any origin is safe because a web page can do nothing without a signature.
-// Credentialed requests are not allowed, since the gateway uses no cookies.
+// corsRule applies to all buckets. Allowing any origin is safe because a web page can read only public objects without a
+// signature. Credentialed requests are not allowed, since the gateway uses no cookies.
 var corsRule = s3.CORS{
 	Origin:  "*",
 	Methods: []string{"GET", "HEAD", "PUT", "POST", "DELETE"},

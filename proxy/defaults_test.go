@@ -73,7 +73,7 @@ func TestCommonRequests(t *testing.T) {
 			PUT {b}?acl [X-Amz-Acl: private] -> 200
 			PUT {b}/key?acl [X-Amz-Acl: private] -> 200
 			PUT {b}/none?acl [X-Amz-Acl: private] -> 404 NoSuchKey
-			PUT {b}/key?acl [X-Amz-Acl: public-read] -> 501 NotImplemented
+			PUT {b}/key?acl [X-Amz-Acl: public-read] -> 403 AccessDenied
 			PUT {b}/key?acl << ` + fmt.Sprintf(grant, "<ID>"+testAccess+"</ID>") + ` -> 200
 			PUT {b}/key?acl << ` + fmt.Sprintf(grant, "<URI>AllUsers</URI>") + ` -> 501 NotImplemented
 			GET {b}/key -> 200 & body x`},

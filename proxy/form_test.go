@@ -140,7 +140,7 @@ func TestFormRefused(t *testing.T) {
 		"type in the name":  {typeInName, "AccessDenied"},
 		"growing fields":    {growing, "MaxPostPreDataLengthExceeded"},
 		"unknown condition": {testForm{conditions: `, ["ends-with", "$key", "g"]`}, "InvalidPolicyDocument"},
-		"public":            {field("acl", "public-read"), "NotImplemented"},
+		"public":            {field("acl", "public-read"), "AccessDenied"},
 		"no header":         {field("x-amz-meta-a", "\x00"), "InvalidArgument"},
 		"another checksum":  {field("x-amz-checksum-crc32", "poTHxg=="), "BadDigest"},
 		"long fields":       {set("x-ignore-a", strings.Repeat("x", 30_000)), "MaxPostPreDataLengthExceeded"},

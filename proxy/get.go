@@ -211,7 +211,9 @@ func setObjectHeaders(h http.Header, rq *request, v *objects.Version) {
 			h.Set("X-Amz-Tagging-Count", strconv.Itoa(strings.Count(value, "&")+1))
 			continue
 		}
-		h.Set(name, value)
+		if name != s3.ACLAttribute {
+			h.Set(name, value)
+		}
 	}
 	if o.Headers["content-type"] == "" {
 		h.Set("Content-Type", "binary/octet-stream")
@@ -235,6 +237,9 @@ func setObjectHeaders(h http.Header, rq *request, v *objects.Version) {
 	setVersionHeader(h, v)
 	if o.Lost {
 		h.Set(s3.LostHeader, "true")
+	}
+	if rq.public {
+		restrictPublicHeaders(h)
 	}
 }
 

@@ -37,7 +37,7 @@ func newAdmission(slots int) *admission {
 	return &admission{slots: slots, maxWait: maxWait, free: slots, running: make(map[string]int), slotFreed: make(chan struct{})}
 }
 
-// enter waits for a slot on behalf of client, an access key ID, and gives up with [s3.ErrSlowDown] after maxWait. The
+// enter waits for a slot on behalf of client, and gives up with [s3.ErrSlowDown] after maxWait. The
 // caller must call leave when the request ends.
 func (a *admission) enter(ctx context.Context, client string) (leave func(), err error) {
 	timer := time.NewTimer(a.maxWait)

@@ -55,7 +55,7 @@ func (m *metrics) request(rq *request, bucket string, took time.Duration, failur
 	status := strconv.Itoa(rq.response.status)
 	m.requests.WithLabelValues(rq.op.name, status).Inc()
 	m.seconds.WithLabelValues(rq.op.name).Observe(took.Seconds())
-	if rq.accessKey == nil && failure != nil {
+	if rq.accessKey == nil && !rq.public && failure != nil {
 		m.unauthenticated.WithLabelValues(failure.Code).Inc()
 	}
 

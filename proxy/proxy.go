@@ -68,7 +68,8 @@ type Endpoint struct {
 	access    atomic.Pointer[map[string]AccessKey] // by id; replaced as a whole
 	log       *zap.Logger
 	metrics   *metrics
-	admission *admission
+	admission *admission // by access key
+	anonymous *anonymousRequests
 	usage     usageCache
 	traffic   *trafficCounter
 
@@ -122,6 +123,7 @@ func New(c Config) (*Endpoint, error) {
 		log:            c.Log,
 		metrics:        newMetrics(c.Metrics),
 		admission:      newAdmission(maxRequests),
+		anonymous:      newAnonymousRequests(),
 		traffic:        newTrafficCounter(),
 		keepAliveEvery: keepAliveEvery,
 		openWait:       maxOpenWait,
@@ -178,6 +180,7 @@ func (e *Endpoint) closeIfStale(ctx context.Context) {
 	}
 
 	// The lock waits for running requests.
+	e.anonymous.interrupt()
 	e.storeInUse.Lock()
 	defer e.storeInUse.Unlock()
 	if err := e.closeStore(); err != nil {

@@ -44,6 +44,11 @@ func newWrite(rq *request) (*objects.Write, error) {
 	if err != nil {
 		return nil, err
 	}
+	if asksForPublicRead(rq) {
+		if attributes.Headers[s3.ACLAttribute], err = publicACL(rq); err != nil {
+			return nil, err
+		}
+	}
 
 	write := &objects.Write{Bucket: rq.bucket, Key: rq.key, Headers: attributes.Headers, Meta: attributes.Meta}
 	if condition := s3.ReadWriteCondition(rq.Header); condition != (s3.WriteCondition{}) {

@@ -35,6 +35,7 @@ type request struct {
 	response       *responseRecorder
 	deletions      *bulkDeletion // nil except for DeleteObjects
 
+	public    bool // the request has no signature, but anyone may read its object
 	fromIndex bool // the index has answered, although the operation usually needs the backend
 }
 
@@ -160,8 +161,12 @@ func (e *Endpoint) serve(w http.ResponseWriter, rq *request) error {
 		return preflight(w, rq)
 	}
 
-	// Authenticate even a request without a route, so that its refusal is logged.
 	routeErr := rq.route(e.config.Domain)
+	if routeErr == nil && rq.op.readsObject() && !sign.IsSigned(rq.Request) {
+		return e.serveAnonymous(w, rq)
+	}
+
+	// Authenticate even a request without a route, so that its refusal is logged.
 	if err := cmp.Or(routeErr, e.authenticate(rq)); err != nil {
 		return err
 	}
@@ -170,7 +175,7 @@ func (e *Endpoint) serve(w http.ResponseWriter, rq *request) error {
 	if op := copyOperations[rq.op.name]; op != nil && rq.Header.Values("X-Amz-Copy-Source") != nil {
 		rq.op = op
 	}
-	if err := s3.CheckFeatures(rq.Header); err != nil {
+	if err := cmp.Or(s3.CheckFeatures(rq.Header), checkCannedACL(rq)); err != nil {
 		return err
 	}
 

@@ -47,6 +47,9 @@ func (op *operation) withBackend() *operation {
 	return op
 }
 
+// readsObject reports whether op is one of the two that a public object allows.
+func (op *operation) readsObject() bool { return op.name == "GetObject" || op.name == "HeadObject" }
+
 // The levels of a path.
 const (
 	onService = "/"
@@ -70,12 +73,18 @@ var routes = map[string]*operation{
 	"GET " + onBucket + "?location":   readOp("GetBucketLocation", (*Endpoint).getBucketLocation),
 	"GET " + onBucket + "?versioning": readOp("GetBucketVersioning", (*Endpoint).getBucketVersioning),
 	"PUT " + onBucket + "?versioning": bodyOp("PutBucketVersioning", (*Endpoint).putBucketVersioning),
-	"GET " + onBucket + "?acl":        readOp("GetBucketAcl", (*Endpoint).getACL),
-	"PUT " + onBucket + "?acl":        bodyOp("PutBucketAcl", (*Endpoint).putACL),
+	"GET " + onBucket + "?acl":        readOp("GetBucketAcl", (*Endpoint).getBucketACL),
+	"PUT " + onBucket + "?acl":        bodyOp("PutBucketAcl", (*Endpoint).putBucketACL),
 	"GET " + onBucket + "?cors":       readOp("GetBucketCors", (*Endpoint).getCORS),
 	"GET " + onBucket + "?tagging":    readOp("GetBucketTagging", (*Endpoint).getBucketTagging),
 	"PUT " + onBucket + "?tagging":    bodyOp("PutBucketTagging", (*Endpoint).putBucketTagging),
 	"DELETE " + onBucket + "?tagging": writeOp("DeleteBucketTagging", (*Endpoint).deleteBucketTagging),
+
+	"GET " + onBucket + "?policy":            readOp("GetBucketPolicy", (*Endpoint).getPolicy),
+	"PUT " + onBucket + "?policy":            bodyOp("PutBucketPolicy", (*Endpoint).putPolicy),
+	"DELETE " + onBucket + "?policy":         writeOp("DeleteBucketPolicy", (*Endpoint).deletePolicy),
+	"GET " + onBucket + "?policyStatus":      readOp("GetBucketPolicyStatus", (*Endpoint).getPolicyStatus),
+	"GET " + onBucket + "?publicAccessBlock": readOp("GetPublicAccessBlock", (*Endpoint).getPublicAccessBlock),
 
 	"GET " + onBucket + "?accelerate":        fixedConfiguration("GetBucketAccelerateConfiguration", "AccelerateConfiguration", ""),
 	"GET " + onBucket + "?encryption":        fixedConfiguration("GetBucketEncryption", "ServerSideEncryptionConfiguration", defaultEncryption),
@@ -93,8 +102,8 @@ var routes = map[string]*operation{
 	"PUT " + onObject:                  bodyOp("PutObject", (*Endpoint).putObject).withBackend(),
 	"DELETE " + onObject:               writeOp("DeleteObject", (*Endpoint).deleteObject),
 	"GET " + onObject + "?attributes":  readOp("GetObjectAttributes", (*Endpoint).getAttributes),
-	"GET " + onObject + "?acl":         readOp("GetObjectAcl", (*Endpoint).getACL),
-	"PUT " + onObject + "?acl":         bodyOp("PutObjectAcl", (*Endpoint).putACL),
+	"GET " + onObject + "?acl":         readOp("GetObjectAcl", (*Endpoint).getObjectACL),
+	"PUT " + onObject + "?acl":         bodyOp("PutObjectAcl", (*Endpoint).putObjectACL),
 	"GET " + onObject + "?tagging":     readOp("GetObjectTagging", (*Endpoint).getTagging),
 	"PUT " + onObject + "?tagging":     bodyOp("PutObjectTagging", (*Endpoint).putTagging),
 	"DELETE " + onObject + "?tagging":  writeOp("DeleteObjectTagging", (*Endpoint).deleteTagging),

@@ -31,19 +31,19 @@ func (e *Endpoint) putTagging(w http.ResponseWriter, rq *request) error {
 	if err != nil {
 		return err
 	}
-	return e.setTags(w.Header(), rq, tags)
+	return e.setAttribute(w.Header(), rq, s3.TagsAttribute, tags)
 }
 
 func (e *Endpoint) deleteTagging(w http.ResponseWriter, rq *request) error {
-	return e.setTags(w.Header(), rq, "")
+	return e.setAttribute(w.Header(), rq, s3.TagsAttribute, "")
 }
 
-// setTags replaces the tags of the requested object version.
+// setAttribute changes one stored header of the requested object version; see [s3.WithAttribute].
 //
-// This copies the object, which may outlast the client's timeout. So once the key is locked, the copy continues even if
-// the client disconnects, and a retry finds the new tags in place. It cannot send an early 200 with keepAlive, because
+// This may copy the object, which may outlast the client's timeout. So once the key is locked, the copy continues even if
+// the client disconnects, and a retry finds the new value in place. It cannot send an early 200 with keepAlive, because
 // clients would overlook a later error.
-func (e *Endpoint) setTags(h http.Header, rq *request, tags string) error {
+func (e *Endpoint) setAttribute(h http.Header, rq *request, name, value string) error {
 	findObject := func() (*objects.Version, error) { return findRequested(h, rq) }
 	return readWithRetry(rq, findObject, func(v *objects.Version) error {
 		// A client that hangs up cancels the change only until detach is called.
@@ -57,7 +57,7 @@ func (e *Endpoint) setTags(h http.Header, rq *request, tags string) error {
 			// From here on, continue without the client. The key is locked now, so this change cannot overwrite a later
 			// one.
 			detach()
-			return s3.SetTags(old, tags)
+			return s3.WithAttribute(old, name, value)
 		})
 	})
 }

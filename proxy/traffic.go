@@ -26,7 +26,7 @@ type Traffic struct {
 // TrafficHour counts the requests that have ended within one hour.
 type TrafficHour struct {
 	Start          time.Time
-	Requests       int64 // with a valid signature
+	Requests       int64 // with a valid signature, or for a public object
 	Failed         int64 // of those, through no fault of the client
 	Refused        int64 // for lack of a valid signature or of a right
 	Received, Sent int64 // bytes of the bodies
@@ -76,11 +76,12 @@ func (c *trafficCounter) count(rq *request, bucket string, failure *s3.Error) {
 	if rq.deletedBucket(failure) {
 		delete(c.refused, bucket)
 	}
-	if rq.accessKey == nil {
+	if rq.accessKey != nil {
+		c.lastUsed[rq.accessKey.ID] = now
+	} else if !rq.public {
 		return
 	}
 
-	c.lastUsed[rq.accessKey.ID] = now
 	h.Requests++
 	h.Received += rq.response.body.received.Load()
 	h.Sent += rq.response.sent

@@ -17,7 +17,7 @@ import (
 )
 
 func (c *cli) s3AddCommand() *cobra.Command {
-	var backup, noBackup bool
+	var backup, noBackup, public, noPublic bool
 	cmd := &cobra.Command{
 		Use:   "add NAME",
 		Short: "Create a bucket with an access key and a backup",
@@ -30,7 +30,10 @@ that stores the objects. Use --no-backup for a cache, or for another program's b
 
 The service must be running, and the S3 gateway is turned on if necessary. You can run the command
 again to see the settings, or to turn the backup on or off. The bucket, its key and its existing
-backups are kept. That also works for a bucket that an S3 client has created.`,
+backups are kept. That also works for a bucket that an S3 client has created.
+
+Nothing in a bucket is public unless you allow it with --public-reads. Its clients can then publish
+objects with the ACL public-read or a bucket policy. --no-public-reads makes them all private again.`,
 		Example: "  coffer s3 add photos\n  coffer s3 add build-cache --no-backup",
 		Args:    argCount(1, 1),
 		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
@@ -40,12 +43,15 @@ backups are kept. That also works for a bucket that an S3 client has created.`,
 			} else if noBackup {
 				choice = gateway.BackupOff
 			}
-			return c.s3Add(ctx, m, args[0], choice)
+			return c.s3Add(ctx, m, args[0], choice, publicChoice(public, noPublic))
 		}),
 	}
 	cmd.Flags().BoolVar(&backup, "backup", false, "back up the bucket (the default for a new one)")
 	cmd.Flags().BoolVar(&noBackup, "no-backup", false, "do not back up the bucket, and keep only one copy")
 	cmd.MarkFlagsMutuallyExclusive("backup", "no-backup")
+	cmd.Flags().BoolVar(&public, "public-reads", false, "let the bucket's clients publish objects for anyone to read")
+	cmd.Flags().BoolVar(&noPublic, "no-public-reads", false, "make all objects private (the default for a new bucket)")
+	cmd.MarkFlagsMutuallyExclusive("public-reads", "no-public-reads")
 	return cmd
 }
 
@@ -57,9 +63,22 @@ type s3AddResult struct {
 }
 
 // s3Add creates a bucket, and prints the settings that an S3 client needs to use it.
-func (c *cli) s3Add(ctx context.Context, m *machine.Machine, name string, backup gateway.BackupChoice) error {
+func (c *cli) s3Add(ctx context.Context, m *machine.Machine, name string, backup gateway.BackupChoice, public *bool) error {
+	// Changing only the public reads of an existing bucket neither creates a key nor prints a secret.
+	if public != nil && backup == gateway.BackupIfNew {
+		if _, err := gateway.Options(ctx, m, name); err == nil {
+			if err := c.s3SetPublicReads(ctx, m, name, public); err != nil {
+				return err
+			}
+			return c.emitJSON(s3AddResult{Bucket: name, BackedUp: m.Settings.BacksUpBucket(name)})
+		}
+	}
+
 	m, err := gateway.AddBucket(ctx, c.session, m, name, backup)
 	if err != nil {
+		return err
+	}
+	if err := c.s3SetPublicReads(ctx, m, name, public); err != nil {
 		return err
 	}
 	if !gateway.HasOwnKey(&m.Settings.S3, name) {

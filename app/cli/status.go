@@ -131,6 +131,9 @@ func (c *cli) printStatus(m *machine.Machine, s app.Status) error {
 	if health := s.EndpointHealth; health != nil && health.Contents() != "" {
 		fmt.Fprintf(t, "  It stores %s at %q.\n", health.Contents(), human.Line(health.Target))
 	}
+	if health := s.EndpointHealth; health != nil && health.PublicNotice() != "" {
+		fmt.Fprintf(t, "  %s\n", health.PublicNotice())
+	}
 	if health := s.EndpointHealth; health != nil && health.Certificate != nil && health.Error == "" {
 		fmt.Fprintf(t, "  Its certificate is valid until %s.\n", human.Until(health.Certificate.Expires, time.Now()))
 	}

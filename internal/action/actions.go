@@ -131,6 +131,7 @@ var (
 	AbortUploads     = Action{usage: "coffer s3 abort"}
 	AbortAllUploads  = Action{usage: "coffer s3 abort --all"}
 	AddAccessKey     = Action{usage: "coffer s3 key add"}
+	EndPublicReads   = Action{usage: "coffer s3 add NAME --no-public-reads"}
 	AddBucketKey     = Action{usage: "coffer s3 key add --bucket NAME"}
 	ShowAccessKey    = Action{usage: "coffer s3 env --key NAME"}
 	RemoveAccessKey  = Action{usage: "coffer s3 key remove NAME"}

@@ -68,7 +68,12 @@ func (l *listener) admit(c *conn) (victim *conn) {
 // network returns the IPv4 address of a, or its IPv6 /64 network.
 func network(a net.Addr) netip.Prefix {
 	address, _ := netip.ParseAddrPort(a.String())
-	ip := address.Addr().Unmap().WithZone("")
+	return NetworkOf(address.Addr())
+}
+
+// NetworkOf returns an IPv4 address as it is, and the /64 network of an IPv6 address, which usually belongs to one customer.
+func NetworkOf(ip netip.Addr) netip.Prefix {
+	ip = ip.Unmap().WithZone("")
 	p, _ := ip.Prefix(min(ip.BitLen(), 64))
 	return p
 }

@@ -2,6 +2,7 @@ package objects
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"reflect"
 
@@ -20,7 +21,19 @@ func (s *Store) SetBucketOptions(ctx context.Context, name string, old, next Buc
 		if !reflect.DeepEqual(b.Options, old) {
 			return ErrOptionsChanged
 		}
+		if next.PublicReads != old.PublicReads {
+			resetGrants(b, next.PublicReads)
+		}
 		b.Options = next
 		return nil
 	})
+}
+
+// resetGrants ends all grants of public reads in b, and prepares it for new ones if they are allowed.
+func resetGrants(b *index.Bucket, allowed bool) {
+	b.Policy = nil
+	b.GrantID = ""
+	if allowed {
+		b.GrantID = rand.Text()
+	}
 }

@@ -12,12 +12,13 @@ import (
 // addUsage adds the buckets and their sizes to s.
 func (i *instance) addUsage(s *daemon.EndpointHealth, settings *config.Settings) {
 	usage := i.Usage()
+	options := i.BucketOptions()
 	s.Target = i.target.Name
 	s.Counted = usage != nil
 	for _, name := range i.Buckets() {
 		u := usage[name]
 		s.Buckets = append(s.Buckets, daemon.BucketStatus{
-			Name: name, BackedUp: settings.BacksUpBucket(name), LastWrite: u.LastWrite,
+			Name: name, BackedUp: settings.BacksUpBucket(name), LastWrite: u.LastWrite, PublicReads: options[name].PublicReads,
 			Objects: daemon.Amount(u.Objects), OldVersions: daemon.Amount(u.OldVersions), Uploads: daemon.Amount(u.Uploads),
 		})
 

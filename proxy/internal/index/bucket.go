@@ -12,11 +12,18 @@ type Bucket struct {
 	Format     int    `cbor:"5,keyasint,omitempty"` // the file of the settings stops releases with a lower format; 0 in format 2
 
 	Options BucketOptions `cbor:"6,keyasint,omitzero"`
+
+	// GrantID is random, and is set only while the options allow public reads. The ACLs of public objects refer to it, so
+	// that withdrawing the permission ends them all without a write to any object.
+	GrantID string `cbor:"10,keyasint,omitempty"`
+	Policy  []byte `cbor:"11,keyasint,omitempty"` // the bucket policy, as a client has sent it
 }
 
 // BucketOptions are the settings of a bucket that its owner chooses, and that no S3 client can change. The zero value is the default.
 type BucketOptions struct {
 	ObjectLock bool `cbor:"1,keyasint,omitempty" json:"object_lock,omitzero"` // clients may enable Object Lock
+
+	PublicReads bool `cbor:"3,keyasint,omitempty" json:"public_reads,omitzero"` // clients may let anyone read objects
 }
 
 // Marshal encodes b for storage in the backend.

@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -74,14 +75,31 @@ func ReadAttributes(h http.Header) (Attributes, error) {
 	return a, nil
 }
 
+// WithAttribute returns a copy of an object's stored headers in which name has the given value, or is absent if that is empty.
+func WithAttribute(headers map[string]string, name, value string) map[string]string {
+	changed := make(map[string]string, len(headers)+1)
+	maps.Copy(changed, headers)
+	delete(changed, name)
+	if value != "" {
+		changed[name] = value
+	}
+	return changed
+}
+
 // withoutChunked removes aws-chunked from a list of encodings, because it describes the request, not the object.
 func withoutChunked(encodings string) string {
 	isChunked := func(encoding string) bool { return strings.EqualFold(encoding, "aws-chunked") }
 	return strings.Join(slices.DeleteFunc(SplitList(encodings), isChunked), ", ")
 }
 
-// privateACLs are the canned ACLs that give access only to the owner.
-var privateACLs = []string{"private", "bucket-owner-read", "bucket-owner-full-control"}
+// PublicRead is the canned ACL that lets anyone read an object.
+const PublicRead = "public-read"
+
+// ACLAttribute is the name under which the gateway marks an object as [PublicRead] in its stored headers. A GET does not return it.
+const ACLAttribute = "x-amz-acl"
+
+// cannedACLs are those that the gateway implements. All but [PublicRead] give access only to the owner.
+var cannedACLs = []string{"private", "bucket-owner-read", "bucket-owner-full-control", PublicRead}
 
 // unsupportedFeatures lists the headers that request unsupported features. The harmless values are accepted because
 // they ask only for what the gateway does anyway.
@@ -93,8 +111,8 @@ var unsupportedFeatures = []struct {
 	{"X-Amz-Server-Side-Encryption", []string{"AES256"}, "Encryption with keys other than your backup key"},
 	{"X-Amz-Server-Side-Encryption-Customer-", nil, "Encryption with keys other than your backup key"},
 	{"X-Amz-Copy-Source-Server-Side-Encryption", nil, "Encryption with keys other than your backup key"},
-	{"X-Amz-Acl", privateACLs, "Access without an access key"},
-	{"X-Amz-Grant-", nil, "Access without an access key"},
+	{"X-Amz-Acl", cannedACLs, "An ACL other than private and public-read"},
+	{"X-Amz-Grant-", nil, "An ACL other than private and public-read"},
 	{"X-Amz-Object-Lock-", nil, "Object lock"},
 	{"X-Amz-Bucket-Object-Lock-Enabled", []string{"false", "False"}, "Object lock"},
 	{"X-Amz-Write-Offset-Bytes", nil, "Appending"},

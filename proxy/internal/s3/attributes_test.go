@@ -47,7 +47,7 @@ func TestUnsupportedFeaturesAreRefused(t *testing.T) {
 		want        error
 	}{
 		{"X-Amz-Acl", "private", nil},
-		{"X-Amz-Acl", "public-read", ErrNotImplemented},
+		{"X-Amz-Acl", "public-read-write", ErrNotImplemented},
 		{"X-Amz-Server-Side-Encryption", "AES256", nil},
 		{"X-Amz-Server-Side-Encryption", "aws:kms", ErrNotImplemented},
 		{"X-Amz-Server-Side-Encryption-Customer-Algorithm", "AES256", ErrNotImplemented},

@@ -276,7 +276,9 @@ type ObjectPart struct {
 type AccessControlPolicy struct {
 	XMLName xml.Name `xml:"AccessControlPolicy"`
 	Grants  []struct {
-		ID string `xml:"Grantee>ID"` // "" for a group
+		ID         string `xml:"Grantee>ID"`  // of a user
+		URI        string `xml:"Grantee>URI"` // of a group
+		Permission string
 	} `xml:"AccessControlList>Grant"`
 }
 

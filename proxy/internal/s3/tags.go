@@ -91,15 +91,3 @@ func (t Tagging) Encode(limit int) (string, error) {
 	}
 	return query.Encode(), nil
 }
-
-// SetTags returns a copy of an object's headers in which the given tags replace the existing ones. The tags must be a
-// result of [Tagging.Encode].
-func SetTags(headers map[string]string, encoded string) map[string]string {
-	changed := make(map[string]string, len(headers)+1)
-	maps.Copy(changed, headers)
-	delete(changed, TagsAttribute)
-	if encoded != "" {
-		changed[TagsAttribute] = encoded
-	}
-	return changed
-}

@@ -1,0 +1,14 @@
+package gateway
+
+import (
+	"context"
+
+	"coffer/machine"
+	"coffer/proxy/objects"
+)
+
+// SetPublicReads sets whether the clients of an existing bucket may let anyone read its objects. Withdrawing the permission ends
+// all their grants permanently.
+func SetPublicReads(ctx context.Context, m *machine.Machine, bucket string, allow bool) error {
+	return ChangeOptions(ctx, m, bucket, func(o *objects.BucketOptions) { o.PublicReads = allow })
+}
