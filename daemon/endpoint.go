@@ -10,7 +10,7 @@ import (
 // The states of an [EndpointHealth].
 const (
 	EndpointStarting   = "starting"   // it is opening its port and its index, or waiting for its predecessor to stop
-	EndpointRebuilding = "rebuilding" // it refuses requests until its index has caught up with the target
+	EndpointRebuilding = "rebuilding" // it refuses some or all requests until its index has caught up with the target
 	EndpointWorking    = "working"
 	EndpointStandby    = "standby" // it refuses requests because another computer's gateway uses the target
 	EndpointFailing    = "failing"

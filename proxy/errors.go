@@ -24,6 +24,7 @@ var (
 	errTooLargeForTarget = s3.ErrEntityTooLarge.WithMessage("Once encrypted, this upload exceeds the size that " +
 		"the target's provider accepts. Use parts of at most 4 GiB.")
 	errOtherEndpoint = s3.ErrServiceUnavailable.WithMessage("Another computer's S3 gateway uses this target.")
+	errRebuilding    = s3.ErrServiceUnavailable.WithMessage("The S3 gateway is rebuilding its index. Try again later.")
 )
 
 // errorMappings maps errors from the lower layers to S3 errors. The first match wins, so ErrUnavailable must precede
@@ -42,6 +43,7 @@ var errorMappings = []struct {
 	{objects.ErrVersioningEnabled, s3.ErrVersioningEnabled},
 	{objects.ErrStateFull, errStateFull},
 	{objects.ErrEpochEnded, errOtherEndpoint},
+	{objects.ErrRebuilding, errRebuilding},
 
 	{upstream.ErrOtherTarget, s3.ErrServiceUnavailable.WithMessage("A different disk is at the target's location.")},
 	{upstream.ErrUnavailable, s3.ErrSlowDown},

@@ -17,7 +17,7 @@ type Damage struct {
 	Foreign []string // see [objects.Store.Foreign]
 }
 
-// WithStore calls do with the open store and a context that is canceled when the gateway closes.
+// WithStore calls do with the open store, once its index is complete, and a context that is canceled when the gateway closes.
 func (e *Endpoint) WithStore(ctx context.Context, do func(context.Context, *objects.Store) error) error {
 	e.storeInUse.RLock()
 	defer e.storeInUse.RUnlock()
@@ -29,6 +29,9 @@ func (e *Endpoint) WithStore(ctx context.Context, do func(context.Context, *obje
 
 	s, err := e.store(ctx)
 	if err != nil {
+		return err
+	}
+	if err := s.AwaitTakeover(ctx); err != nil {
 		return err
 	}
 	return do(ctx, s)
@@ -82,14 +85,14 @@ func (e *Endpoint) Buckets() (names []string) {
 // IsFrozen reports whether [Endpoint.Freeze] is in effect.
 func (e *Endpoint) IsFrozen() bool { return e.frozen.Load() }
 
-// ifOpen calls do with the store, unless the store is not open, or is being closed.
+// ifOpen calls do with the store, unless the store is not open, is still rebuilding its index, or is being closed.
 func (e *Endpoint) ifOpen(do func(*objects.Store)) {
 	if !e.storeInUse.TryRLock() {
 		return
 	}
 	defer e.storeInUse.RUnlock()
 
-	if s := e.openedStore.Load(); s != nil {
+	if s := e.openedStore.Load(); s != nil && !s.IsTakingOver() {
 		do(s)
 	}
 }

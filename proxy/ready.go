@@ -33,10 +33,14 @@ func (e *Endpoint) Ready(ctx context.Context) error {
 // IsOpen reports whether the store is open, without contacting the backend.
 func (e *Endpoint) IsOpen() bool { return e.openedStore.Load() != nil }
 
-// RebuildProgress returns [objects.Rebuild.Progress] while the store is being opened, and zeros at any other time.
+// RebuildProgress returns [objects.Rebuild.Progress] while the store is being opened or its index rebuilt, and zeros at any other
+// time.
 func (e *Endpoint) RebuildProgress() (done, total int64) {
 	if r := e.rebuild.Load(); r != nil {
 		return r.Progress()
+	}
+	if s := e.openedStore.Load(); s != nil {
+		return s.TakeoverProgress()
 	}
 	return 0, 0
 }
@@ -88,7 +92,7 @@ func (e *Endpoint) awaitStore(ctx context.Context) (*objects.Store, error) {
 // openingResponse returns the S3 error for [ErrOpening].
 func (e *Endpoint) openingResponse() *s3.Error {
 	if _, total := e.RebuildProgress(); total > 0 {
-		return s3.ErrServiceUnavailable.WithMessage("The S3 gateway is rebuilding its index. Try again later.")
+		return errRebuilding
 	}
 	return s3.ErrServiceUnavailable.WithMessage("The S3 gateway is opening its index. Try again later.")
 }
@@ -124,3 +128,6 @@ func (e *Endpoint) asProbe(r *http.Request) *http.Request {
 	}
 	return r
 }
+
+// StartOpening opens the store in the background, unless it is open.
+func (e *Endpoint) StartOpening() { e.startOpening() }

@@ -75,32 +75,91 @@ func (s *Store) putAttributes(ctx context.Context, loc location, old *index.Obje
 	if err != nil {
 		return nil, err
 	}
+	o := old.WithAttributes(&a, generation)
+	send, err := s.sealAttributes(loc, o)
+	if err != nil {
+		return nil, err
+	}
+
+	intent := index.Intent{Name: loc.Name(), FileGeneration: o.FileGeneration, AttributeGeneration: generation}
+	if err := s.write(ctx, intent, send, func(c *index.Batch) { c.UpdateObject(loc.bucket, loc.key, o) }); err != nil {
+		return nil, err
+	}
+	s.deleteAttributeFiles(ctx, attributeNames(loc, old))
+	return o, nil
+}
+
+// sealAttributes returns the request that stores the attribute file of o.
+func (s *Store) sealAttributes(loc location, o *index.Object) (backendChange, error) {
+	a := o.Attributes()
 	a.Bucket = loc.bucket
 	a.Key = loc.key
-	a.Generation = old.Generation
+	a.Generation = o.Generation
 	plain, err := a.Marshal()
 	if err != nil {
 		return nil, fmt.Errorf("encoding attributes: %w", err)
 	}
 
-	o := old.WithAttributes(&a, generation)
 	f, _ := attributeFileOf(o)
 	name := loc.attributeFile(f)
 	sealed := s.keys.Seal(name, plain)
 	if len(sealed) > maxAttributeFile {
 		return nil, fmt.Errorf("attributes of %d bytes: %w", len(plain), seal.ErrTooLarge)
 	}
-
-	intent := index.Intent{Name: loc.Name(), FileGeneration: f.content, AttributeGeneration: generation}
-	send := func(ctx context.Context) error {
+	return func(ctx context.Context) error {
 		_, err := s.backend.Put(ctx, name, bytes.NewReader(sealed), int64(len(sealed)), upstream.PutOptions{})
 		return err
+	}, nil
+}
+
+// restoreAttributeFile stores the attribute file of a version again if it is missing. The file keeps its generation, since a new
+// one could override a change that is not listed yet. The caller must hold the key's lock.
+func (s *Store) restoreAttributeFile(ctx context.Context, loc location) error {
+	o, err := s.index.Version(loc.bucket, loc.key, index.VersionID(loc.version))
+	if err != nil || o == nil || o.AttributeGeneration == 0 {
+		return err
 	}
-	if err := s.write(ctx, intent, send, func(c *index.Batch) { c.UpdateObject(loc.bucket, loc.key, o) }); err != nil {
-		return nil, err
+	if lacking, err := s.lacksAttributeFile(ctx, loc, o); err != nil || !lacking {
+		return err
 	}
-	s.deleteAttributeFiles(ctx, attributeNames(loc, old))
-	return o, nil
+	send, err := s.sealAttributes(loc, o)
+	if err != nil {
+		return err
+	}
+
+	// The index still has the attributes, so a target that refuses writes must not fail the comparison.
+	err = s.CheckEpoch(ctx)
+	if err == nil {
+		err = s.inEpoch(ctx, send)
+	}
+	s.log.Warn("an attribute file was missing; storing it again", zap.Error(err))
+	return nil
+}
+
+// lacksAttributeFile reports whether the backend has the file of o without any attribute file. The attributes of o may come from
+// the replica, so they must not displace those of another file.
+func (s *Store) lacksAttributeFile(ctx context.Context, loc location, o *index.Object) (bool, error) {
+	if _, err := s.backend.Head(ctx, attributeNames(loc, o)[0]); !errors.Is(err, upstream.ErrNotExist) {
+		return false, ignoreLoss(err)
+	}
+	if err := s.checkFile(ctx, loc, o); err != nil {
+		return false, ignoreLoss(err)
+	}
+
+	hasOthers := false
+	err := s.backend.List(ctx, loc.file(o.FileGeneration)+attributeTag, "", func(upstream.Info) error {
+		hasOthers = true
+		return nil
+	})
+	return !hasOthers, err
+}
+
+// ignoreLoss returns err unless it means that a file is missing or damaged.
+func ignoreLoss(err error) error {
+	if missingOrDamaged(err) {
+		return nil
+	}
+	return err
 }
 
 // attributeNames returns the name of the attribute file of o, or nothing if o is nil or has none.
@@ -168,7 +227,7 @@ func (c *comparison) reconcileAttributeFile(ctx context.Context, name string) er
 	if err != nil {
 		return err
 	}
-	return c.withKey(ctx, loc, func() error { return c.reconcileAttributes(ctx, loc, f, a, c.opts) })
+	return c.withKey(ctx, loc, func(opts reconcileOptions) error { return c.reconcileAttributes(ctx, loc, f, a, opts) })
 }
 
 // resolveAttributes finds out whether an interrupted call of [Store.putAttributes] has stored f. The caller must hold the key's lock.

@@ -18,11 +18,21 @@ import (
 // maxSettings is the maximum size of the sealed settings of a bucket, in bytes.
 const maxSettings = 1 << 20
 
-// Bucket returns the settings of a bucket.
-func (s *Store) Bucket(name string) (*index.Bucket, error) { return s.index.Bucket(name) }
+// Bucket returns the settings of a bucket. During a takeover, its first call for a bucket asks the backend.
+func (s *Store) Bucket(name string) (*index.Bucket, error) {
+	if err := s.catchUpUnlocked(name, ""); err != nil {
+		return nil, err
+	}
+	return s.index.Bucket(name)
+}
 
 // Buckets calls fn for each bucket in name order, until fn returns false.
-func (s *Store) Buckets(fn func(name string, b *index.Bucket) bool) error { return s.index.Buckets(fn) }
+func (s *Store) Buckets(fn func(name string, b *index.Bucket) bool) error {
+	if err := s.awaitTakeoverFor(s.epoch.life, maxTakeoverWait); err != nil {
+		return err
+	}
+	return s.index.Buckets(fn)
+}
 
 // HasBuckets reports whether there is any bucket.
 func (s *Store) HasBuckets() (bool, error) {
@@ -46,6 +56,9 @@ func (s *Store) CreateBucket(ctx context.Context, name, tags string) error {
 // withBucket locks the named bucket's settings and passes them to the callback. The settings are nil if the bucket
 // does not exist.
 func (s *Store) withBucket(ctx context.Context, name string, do func(loc location, b *index.Bucket) error) error {
+	if err := s.catchUpUnlocked(name, ""); err != nil {
+		return err
+	}
 	loc, err := s.locate(name, "", "")
 	if err != nil {
 		return err
@@ -196,6 +209,9 @@ func (s *Store) readBucketOnce(ctx context.Context, name string) (*index.Bucket,
 
 // DeleteBucket deletes an empty bucket and its unfinished uploads.
 func (s *Store) DeleteBucket(ctx context.Context, name string) error {
+	if err := s.awaitTakeoverFor(ctx, maxTakeoverWait); err != nil {
+		return err
+	}
 	return s.withBucket(ctx, name, func(loc location, b *index.Bucket) error {
 		if b == nil {
 			return index.ErrNoBucket
@@ -274,6 +290,9 @@ func (s *Store) Versions(ctx context.Context, bucket string, q index.Query, id s
 // prepareListing checks that a bucket exists, and asks the backend for the outcome of any interrupted writes to the
 // bucket so that the listing reflects them.
 func (s *Store) prepareListing(ctx context.Context, bucket string) error {
+	if err := s.awaitTakeoverFor(ctx, maxTakeoverWait); err != nil {
+		return err
+	}
 	if _, err := s.index.Bucket(bucket); err != nil {
 		return err
 	}

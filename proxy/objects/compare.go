@@ -54,7 +54,15 @@ func (s Subset) has(name string) bool {
 // also verifies the content of the selected object versions. Afterwards, [Store.Lost] reports missing or damaged
 // versions, and [Store.Foreign] reports unrecognized files.
 func (s *Store) Compare(ctx context.Context, subset Subset) error {
-	if err := s.compare(ctx, reconcileOptions{verify: subset}, new(Rebuild)); err != nil {
+	if err := s.AwaitTakeover(ctx); err != nil {
+		return err
+	}
+	opts, progress := reconcileOptions{verify: subset}, new(Rebuild)
+	merge := &replicaMerge{Store: s, opts: opts, progress: progress}
+	if err := merge.survey(ctx); err != nil {
+		return fmt.Errorf("reading the index on the target: %w", err)
+	}
+	if err := s.compare(ctx, opts, progress); err != nil {
 		return err
 	}
 
@@ -71,24 +79,13 @@ type comparison struct {
 	*Store
 	opts     reconcileOptions
 	progress *Rebuild
-	seed     maphash.Seed
+	expected expectedFiles
 
-	// unlisted holds the files of the index that have not appeared in the listing yet, keyed by a hash of file name and
-	// fingerprint. The value is the file's size, or needsRequest.
-	unlisted map[uint64]int64
-
-	// fingerprints holds the fingerprints that rows lack so far, keyed like unlisted.
-	fingerprints map[uint64]uint64
-
-	attributeFiles []string // the listed ones that must be read
-
-	mu           sync.Mutex // guards the fields below while the listing is reconciled
-	buckets      map[string]*listedBucket
-	unidentified map[string][]listedFile // by the hash of their key
+	mu             sync.Mutex // guards the fields below while the listing is reconciled
+	attributeFiles []string   // the listed ones that must be read
+	buckets        map[string]*listedBucket
+	unidentified   map[string][]listedFile // by the hash of their key
 }
-
-// needsRequest marks a file in [comparison.unlisted] that must be fetched even if it has not changed.
-const needsRequest = -1
 
 // listedFile is a file whose location may not be known yet.
 type listedFile struct {
@@ -115,8 +112,7 @@ func (s *Store) compare(ctx context.Context, opts reconcileOptions, progress *Re
 	}
 
 	c := &comparison{
-		Store: s, opts: opts, progress: progress, seed: maphash.MakeSeed(),
-		unlisted: make(map[uint64]int64), fingerprints: make(map[uint64]uint64),
+		Store: s, opts: opts, progress: progress, expected: expectedFiles{seed: maphash.MakeSeed()},
 		buckets: make(map[string]*listedBucket), unidentified: make(map[string][]listedFile),
 	}
 	if err := c.run(ctx); err != nil {
@@ -138,22 +134,19 @@ func (s *Store) compare(ctx context.Context, opts reconcileOptions, progress *Re
 	return nil
 }
 
-// run updates the index to match the backend. It merges the replica, and checks the files that the backend lists, including
-// damaged ones. It then looks for indexed files that were not listed, applies attribute files, and repairs the bucket settings.
+// run updates the index to match the backend. It checks the files that the backend lists, including damaged ones. It then looks
+// for indexed files that were not listed, applies attribute files, and repairs the bucket settings.
 func (c *comparison) run(ctx context.Context) error {
-	if err := c.surveyReplica(ctx); err != nil {
-		return err
-	}
-
-	// At first, all versions count as unlisted. reconcileListing removes those that it finds.
 	err := c.eachVersion(func(loc location, o *index.Object) error {
 		c.index.ObserveGeneration(max(o.LastWrite(), o.AttributeGeneration))
+		c.noteBucket(loc)
 		c.expect(loc, o)
 		return ctx.Err()
 	})
 	if err != nil {
 		return err
 	}
+	c.expected.sort()
 
 	if err := c.reconcileListing(ctx); err != nil {
 		return err
@@ -173,22 +166,22 @@ func (c *comparison) run(ctx context.Context) error {
 	return c.index.MarkComplete()
 }
 
-// expect adds the files of the version o to c.unlisted.
+// expect adds the files of the version o to c.expected.
 func (c *comparison) expect(loc location, o *index.Object) {
 	name := loc.file(o.FileGeneration)
-	if o.Lost || c.opts.verify.has(name) {
-		c.unlisted[c.hash(name, o.Fingerprint)] = needsRequest
-		return
+	attributes := wantFingerprint
+	switch {
+	case o.Lost || c.opts.verify.has(name):
+		c.expected.add(name, wantRequest, o.Fingerprint)
+		attributes = wantRequest
+	case o.Fingerprint == 0:
+		c.expected.add(name, wantSize, uint64(o.SealedSize))
+	default:
+		c.expected.add(name, wantFingerprint, o.Fingerprint)
 	}
-	c.unlisted[c.hash(name, o.Fingerprint)] = o.SealedSize
-	if f, ok := attributeFileOf(o); ok {
-		c.unlisted[c.hash(loc.attributeFile(f), 0)] = 0
+	for _, name := range attributeNames(loc, o) {
+		c.expected.add(name, attributes, 0)
 	}
-}
-
-// hash returns a map key for a file in its current state, which changes when the file is modified.
-func (c *comparison) hash(name string, fingerprint uint64) uint64 {
-	return maphash.String(c.seed, name) ^ fingerprint
 }
 
 // fingerprintOf returns a nonzero digest of the ETag, size and time in a listing.
@@ -211,6 +204,14 @@ func (c *comparison) bucket(name string) *listedBucket {
 	return c.buckets[name]
 }
 
+// noteBucket records that the bucket of loc has this version.
+func (c *comparison) noteBucket(loc location) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	b := c.bucket(loc.bucket)
+	b.hasVersions = b.hasVersions || loc.version != ""
+}
+
 // eachVersion calls fn for all versions in the index, until fn returns an error.
 func (s *Store) eachVersion(fn func(location, *index.Object) error) error {
 	return s.index.EachObject(func(bucket, key string, o *index.Object) error {
@@ -223,48 +224,64 @@ func (s *Store) eachVersion(fn func(location, *index.Object) error) error {
 }
 
 // reconcileListing lists the backend and updates the index for files that are new, changed or due for verification.
-//
-// The files of one object version are adjacent in the listing, and are handled as a group.
 func (c *comparison) reconcileListing(ctx context.Context) error {
-	return c.inParallel(ctx, func(start func(task) error) error {
-		var current string
-		var files []listedFile
-		flush := func() error {
-			collected := files
-			files = nil
-			if len(collected) == 0 {
-				return nil
-			}
-			return start(func(ctx context.Context) error {
-				defer c.progress.addDone(len(collected))
-				return c.reconcileGroup(ctx, collected)
-			})
-		}
+	sections := 1
+	if c.opts.takeover {
+		sections = sectionsFor(c.expected.count)
+	}
+	if sections > 1 {
+		c.progress.expect(c.expected.count)
+	}
 
-		prefix := c.prefix()
-		err := c.backend.List(ctx, prefix, "", func(info upstream.Info) error {
-			c.progress.addListed(strings.TrimPrefix(info.Name, prefix))
-			f, changed := c.markListed(info)
-			if !changed {
-				c.progress.addDone(1)
-				return nil
-			}
-			name, generation, _ := cutGeneration(info.Name)
-			if name != current {
-				if err := flush(); err != nil {
-					return err
-				}
-			}
-			current = name
-			f.generation = generation
-			files = append(files, f)
-			return nil
-		})
-		if err != nil {
+	return c.inParallel(ctx, func(start func(task) error) error {
+		newReader := func() listingReader { return &groupReader{comparison: c, folder: c.prefix(), start: start} }
+		if err := listInSections(ctx, c.backend, c.prefix(), sections, newReader); err != nil {
 			return err
 		}
 		c.progress.endListing()
-		return flush()
+		return nil
+	})
+}
+
+// groupReader starts a task for each version that has changed files, which are adjacent in the listing.
+type groupReader struct {
+	*comparison
+	folder string // of the store
+	start  func(task) error
+
+	current string // the name of the files, without the generation
+	files   []listedFile
+}
+
+func (r *groupReader) add(info upstream.Info) error {
+	r.progress.addListed(strings.TrimPrefix(info.Name, r.folder))
+	f, changed := r.markListed(info)
+	if !changed {
+		r.progress.addDone(1)
+		return nil
+	}
+
+	name, generation, _ := cutGeneration(info.Name)
+	if name != r.current {
+		if err := r.flush(); err != nil {
+			return err
+		}
+	}
+	r.current = name
+	f.generation = generation
+	r.files = append(r.files, f)
+	return nil
+}
+
+func (r *groupReader) flush() error {
+	files := r.files
+	r.files = nil
+	if len(files) == 0 {
+		return nil
+	}
+	return r.start(func(ctx context.Context) error {
+		defer r.progress.addDone(len(files))
+		return r.reconcileGroup(ctx, files)
 	})
 }
 
@@ -274,33 +291,44 @@ func (c *comparison) markListed(info upstream.Info) (f listedFile, changed bool)
 	if _, ok := c.parseReplicaName(info.Name); ok {
 		return f, false
 	}
-	withoutFingerprint := c.hash(info.Name, 0)
+	expected := c.expected.find(info.Name)
 	if _, _, ok := c.splitAttributeName(info.Name); ok {
-		if _, expected := c.unlisted[withoutFingerprint]; !expected {
-			c.attributeFiles = append(c.attributeFiles, info.Name)
-		}
+		c.markAttributeFile(info.Name, expected)
 		return f, false
 	}
 
 	f = listedFile{name: info.Name, size: info.Size, fingerprint: fingerprintOf(info)}
-	h := c.hash(info.Name, f.fingerprint)
-	if size, expected := c.unlisted[h]; expected {
-		delete(c.unlisted, h)
-		return f, size == needsRequest
-	}
-
-	// A file that has never been listed is accepted by its name, which is never reused, and by its size.
-	size, expected := c.unlisted[withoutFingerprint]
-	if !expected || size == needsRequest || !hasSize(info, size) {
+	switch {
+	case expected == nil:
+		return f, true
+	case expected.state != wantSize && expected.value == f.fingerprint:
+		changed = expected.state == wantRequest
+		expected.state = seen
+		return f, changed
+	case expected.state != wantSize || !hasSize(info, int64(expected.value)):
 		return f, true
 	}
-	delete(c.unlisted, withoutFingerprint)
 
-	// Clients are waiting for a takeover, so it leaves the fingerprints to the next comparison.
+	// A file that has never been listed is accepted by its name, which is never reused, and by its size. Clients are waiting for
+	// a takeover, so it leaves the fingerprints to the next comparison.
+	expected.state = seen
 	if !c.opts.takeover {
-		c.fingerprints[withoutFingerprint] = f.fingerprint
+		expected.state = seenFirst
+		expected.value = f.fingerprint
 	}
 	return f, false
+}
+
+// markAttributeFile is like [comparison.markListed], for an attribute file whose entry may be nil.
+func (c *comparison) markAttributeFile(name string, expected *expectedFile) {
+	if expected == nil || expected.state == wantRequest {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.attributeFiles = append(c.attributeFiles, name)
+	}
+	if expected != nil {
+		expected.state = seen
+	}
 }
 
 // reconcileGroup updates the index from the backend files of a single object version. The file names must differ
@@ -331,22 +359,34 @@ func (c *comparison) reconcileGroup(ctx context.Context, listed []listedFile) er
 		c.addSettings(loc.bucket, files)
 		return nil
 	}
-	return c.withKey(ctx, loc, func() error { return c.reconcile(ctx, loc, files, c.opts) })
+	return c.reconcileFiles(ctx, loc, files)
 }
 
-// withKey is like [Store.locked], but a takeover leaves interrupted writes for later. Resolving one with a stale index would
-// report an object that the other gateway has deleted as lost.
-func (c *comparison) withKey(ctx context.Context, loc location, do func() error) error {
-	if !c.opts.takeover {
-		return c.locked(ctx, loc, do)
-	}
+// reconcileFiles locks the key of loc and calls [Store.reconcile].
+func (c *comparison) reconcileFiles(ctx context.Context, loc location, files []file) error {
+	c.noteBucket(loc)
+	return c.withKey(ctx, loc, func(opts reconcileOptions) error { return c.reconcile(ctx, loc, files, opts) })
+}
 
+// withKey is like [Store.locked], and passes the options that apply to the key.
+//
+// A takeover leaves interrupted writes for later, because resolving one with a stale index would report an object that the other
+// gateway has deleted as lost. A key that the store has caught up with is treated as in any other comparison, since clients may
+// have changed it.
+func (c *comparison) withKey(ctx context.Context, loc location, do func(reconcileOptions) error) error {
 	unlock, err := c.lockKey(ctx, loc.bucket, loc.key)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	return do()
+
+	if c.isBehind(loc.bucket, loc.key) {
+		return do(c.opts)
+	}
+	if err := c.resolve(ctx, loc); err != nil {
+		return err
+	}
+	return do(reconcileOptions{verify: c.opts.verify, onForeign: c.opts.onForeign})
 }
 
 func (c *comparison) addSettings(bucket string, files []file) {
@@ -356,31 +396,48 @@ func (c *comparison) addSettings(bucket string, files []file) {
 	b.settings = append(b.settings, files...)
 }
 
-// reconcileUnlisted asks the backend directly for each indexed version that the listing omitted, since an eventually
-// consistent listing can omit files that exist. While scanning the index, it also records new fingerprints, and notes
-// which buckets have versioned objects.
+// reconcileUnlisted asks the backend directly for each indexed file that the listing omitted, since an eventually
+// consistent listing can omit files that exist. While scanning the index, it also records new fingerprints.
 func (c *comparison) reconcileUnlisted(ctx context.Context) error {
+	if c.expected.allSeen() {
+		return nil
+	}
 	return c.inParallel(ctx, func(start func(task) error) error {
 		return c.eachVersion(func(loc location, o *index.Object) error {
-			b := c.bucket(loc.bucket)
-			b.hasVersions = b.hasVersions || loc.version != ""
-			h := c.hash(loc.file(o.FileGeneration), o.Fingerprint)
-			if fingerprint := c.fingerprints[h]; fingerprint != 0 {
-				return start(func(ctx context.Context) error { return c.recordFingerprint(ctx, loc, o, fingerprint) })
+			for _, do := range c.remainingTasks(loc, o) {
+				if err := start(do); err != nil {
+					return err
+				}
 			}
-			if _, unlisted := c.unlisted[h]; !unlisted {
-				return nil
-			}
-			return start(func(ctx context.Context) error {
-				return c.withKey(ctx, loc, func() error { return c.reconcile(ctx, loc, nil, c.opts) })
-			})
+			return ctx.Err()
 		})
 	})
 }
 
+// remainingTasks returns what the listing has left to do for the version o.
+func (c *comparison) remainingTasks(loc location, o *index.Object) (tasks []task) {
+	switch f := c.expected.find(loc.file(o.FileGeneration)); {
+	case f == nil:
+	case f.state == seenFirst && o.Fingerprint == 0:
+		tasks = append(tasks, func(ctx context.Context) error { return c.recordFingerprint(ctx, loc, o, f.value) })
+	case f.isUnseen(o.Fingerprint):
+		tasks = append(tasks, func(ctx context.Context) error { return c.reconcileFiles(ctx, loc, nil) })
+	}
+
+	// A takeover has yet to apply newer attribute files, so it leaves this to the next comparison.
+	for _, name := range attributeNames(loc, o) {
+		if f := c.expected.find(name); f != nil && f.state != seen && !c.opts.takeover {
+			tasks = append(tasks, func(ctx context.Context) error {
+				return c.locked(ctx, loc, func() error { return c.restoreAttributeFile(ctx, loc) })
+			})
+		}
+	}
+	return tasks
+}
+
 // recordFingerprint stores the first fingerprint of the file of o, unless the row has changed meanwhile.
 func (c *comparison) recordFingerprint(ctx context.Context, loc location, o *index.Object, fingerprint uint64) error {
-	return c.withKey(ctx, loc, func() error {
+	return c.locked(ctx, loc, func() error {
 		row, err := c.unchangedRow(&Version{Object: o, loc: loc})
 		if err != nil || row == nil || row.Lost {
 			return err
@@ -439,23 +496,35 @@ func (c *comparison) repairBuckets(ctx context.Context) error {
 		return true
 	})
 	for _, name := range slices.Sorted(maps.Keys(c.buckets)) {
-		repair := func(loc location, _ *index.Bucket) error { return c.repairBucket(ctx, loc, c.buckets[name]) }
-		err = errors.Join(err, c.withBucket(ctx, name, repair))
+		err = errors.Join(err, c.lockAndRepairBucket(ctx, name))
 	}
 	return err
+}
+
+func (c *comparison) lockAndRepairBucket(ctx context.Context, name string) error {
+	loc, err := c.locate(name, "", "")
+	if err != nil {
+		return err
+	}
+	return c.withKey(ctx, loc, func(opts reconcileOptions) error {
+		// An interrupted deletion of the bucket explains missing settings, also in a takeover.
+		if err := c.resolveIntent(ctx, loc); err != nil {
+			return err
+		}
+		return c.repairBucket(ctx, loc, c.buckets[name], opts)
+	})
 }
 
 // repairBucket makes the index and the backend agree on a bucket's settings. It restores a lost settings file from the
 // index, and deletes damaged ones. If no copy of the settings survives, it infers them from the bucket's objects. The
 // caller must hold the bucket's lock.
-func (c *comparison) repairBucket(ctx context.Context, loc location, listed *listedBucket) error {
+func (c *comparison) repairBucket(ctx context.Context, loc location, listed *listedBucket, opts reconcileOptions) error {
 	empty, err := c.index.Empty(loc.bucket)
 	if err != nil {
 		return err
 	}
 
 	// Another gateway could only have deleted an empty bucket, so if there are objects, missing settings were lost.
-	opts := c.opts
 	opts.takeover = opts.takeover && empty
 	found, err := c.reconcileBucket(ctx, loc, listed.settings, opts)
 	if err != nil {
@@ -585,10 +654,8 @@ func (s *Store) giveUp(ctx context.Context, loc location) error {
 	}
 
 	// The previous gateway may have replaced the file by one that is not listed yet, which a tombstone would cover.
-	if old.Imported {
-		if err := s.refuseStaleListing(); err != nil {
-			return err
-		}
+	if err := s.refuseStaleListing(); err != nil {
+		return err
 	}
 	if !old.DeleteMarker {
 		return s.deleteVersion(ctx, loc)

@@ -31,7 +31,7 @@ type DeleteResult struct {
 // Delete deletes a version. Without a version ID, it deletes the object or, in a versioned bucket, adds a delete
 // marker. Deleting an object that does not exist is not an error.
 func (s *Store) Delete(ctx context.Context, d DeleteRequest) (DeleteResult, error) {
-	bucket, err := s.index.Bucket(d.Bucket)
+	bucket, err := s.Bucket(d.Bucket)
 	if err != nil {
 		return DeleteResult{}, err
 	}

@@ -68,7 +68,7 @@ func (s *Store) DeleteMany(ctx context.Context, requests []DeleteRequest) ([]Del
 // locateForBatch returns the version that d removes. It returns false if d needs [Store.Delete], because it has a condition,
 // creates a delete marker or is invalid.
 func (s *Store) locateForBatch(d DeleteRequest) (location, bool) {
-	bucket, err := s.index.Bucket(d.Bucket)
+	bucket, err := s.Bucket(d.Bucket)
 	version, valid := storedVersion(d.ID)
 	if err != nil || !valid || d.Check != nil || d.createsMarker(bucket) {
 		return location{}, false

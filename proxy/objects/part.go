@@ -236,6 +236,9 @@ func (s *Store) UploadVersion(bucket, key, id string) string {
 // completedObject returns the object that the multipart upload with the given ID created, or nil. The two can be
 // matched because an upload ID ends with the first bytes of the object ID; see newUploadID.
 func (s *Store) completedObject(bucket, key, id string) (*index.Object, error) {
+	if err := s.catchUpUnlocked(bucket, key); err != nil {
+		return nil, err
+	}
 	return s.index.Find(bucket, key, func(o *index.Object) bool { return strings.HasSuffix(id, uploadIDSuffix(o.ID)) })
 }
 

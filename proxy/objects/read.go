@@ -24,7 +24,7 @@ func (v *Version) Key() (bucket, key string) { return v.loc.bucket, v.loc.key }
 // Find returns a version of a key by its ID, or the current one if id is "". If there is none, the error is ErrNoKey or
 // ErrNoVersion. For a delete marker, Find returns the version and ErrDeleteMarker.
 func (s *Store) Find(ctx context.Context, bucket, key, id string) (*Version, error) {
-	settings, err := s.index.Bucket(bucket)
+	settings, err := s.Bucket(bucket)
 	if err != nil {
 		return nil, err
 	}

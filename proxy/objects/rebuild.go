@@ -5,13 +5,14 @@ import (
 	"sync"
 )
 
-// Rebuild tracks how far [Open] has got with updating the index from the backend. The zero value is ready to use, and
+// Rebuild tracks how far a takeover has got with updating the index from the backend. The zero value is ready to use, and
 // it is safe for concurrent use.
 type Rebuild struct {
 	mu       sync.Mutex
 	listed   int64
 	done     int64
 	fraction float64 // of all possible names that the listing has passed
+	expected int64   // the estimated total of a listing in several sections, whose position says nothing
 }
 
 // Progress returns the number of files that the index has caught up with, and the number of all files. The latter is an
@@ -19,8 +20,8 @@ type Rebuild struct {
 func (r *Rebuild) Progress() (done, total int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.fraction == 0 {
-		return r.done, r.listed
+	if r.fraction == 0 || r.expected > 0 {
+		return r.done, max(r.listed, r.expected)
 	}
 	return r.done, int64(float64(r.listed) / r.fraction)
 }
@@ -47,6 +48,21 @@ func (r *Rebuild) endListing() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.fraction = 1
+	r.expected = 0
+}
+
+// expect records how many more files will probably be listed.
+func (r *Rebuild) expect(files int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.expected = r.listed + files
+}
+
+// reset prepares r for another attempt.
+func (r *Rebuild) reset() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.listed, r.done, r.fraction, r.expected = 0, 0, 0, 0
 }
 
 // addDone counts listed files that need no more work.

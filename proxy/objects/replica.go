@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -16,6 +17,7 @@ import (
 	"coffer/proxy/internal/index"
 	"coffer/seal"
 	"coffer/upstream"
+	"coffer/upstream/s3"
 )
 
 // This file writes the replica, and replicaread.go reads it. DESIGN.md explains why neither can lose an object.
@@ -40,6 +42,10 @@ type replica struct {
 	turn  *semaphore.Weighted
 	files []index.ReplicaFile // those that this index has stored and still needs, oldest first
 
+	// refused is set while the backend refuses deltas. Deletions then leave them to Maintain, because each would otherwise encode and
+	// send all pending changes in vain.
+	refused atomic.Bool
+
 	upkeep sync.Mutex // serializes surveys and compactions, and guards the fields below; acquired before turn
 
 	// others holds the names of all other files that have been read or found damaged. The value is true once a stored file has
@@ -63,11 +69,14 @@ func (s *Store) ownReplicaFiles(ctx context.Context) ([]index.ReplicaFile, error
 // storeDeletions makes the tombstones that have been committed so far part of the replica. Call it before confirming a deletion,
 // without holding a key's lock, or the next gateway could report the object as lost.
 func (s *Store) storeDeletions(ctx context.Context) error {
+	if s.replica.refused.Load() {
+		return s.CheckEpoch(ctx)
+	}
 	err := s.storeDelta(ctx)
 
-	// Deleting must remain possible on a full target.
-	if errors.Is(err, upstream.ErrFull) {
-		s.log.Warn("the target is full, so another gateway could report deleted objects as lost", zap.Error(err))
+	// Deleting must remain possible on a full target, which some providers report as a lack of permission.
+	if isRefusal(err) {
+		s.log.Warn("the target refuses writes, so another gateway could report deleted objects as lost", zap.Error(err))
 		err = nil
 	}
 	if err != nil {
@@ -75,6 +84,9 @@ func (s *Store) storeDeletions(ctx context.Context) error {
 	}
 	return s.CheckEpoch(ctx)
 }
+
+// isRefusal reports whether err means that the backend accepts no new files, so that a client's retry would not help.
+func isRefusal(err error) bool { return errors.Is(err, upstream.ErrFull) || s3.IsDenied(err) }
 
 // storeDelta stores the changes that have been committed so far, unless the replica already has them.
 func (s *Store) storeDelta(ctx context.Context) (err error) {
@@ -93,13 +105,16 @@ func (s *Store) storeDelta(ctx context.Context) (err error) {
 		return nil
 	}
 	if changed, err := s.index.HasChanges(f.From); err != nil || !changed {
+		r.refused.Store(false)
 		return err
 	}
 
 	if f.Generation, err = s.index.EndPeriod(); err != nil {
 		return err
 	}
-	if err := s.putDelta(ctx, &f); err != nil {
+	err = s.putDelta(ctx, &f)
+	r.refused.Store(isRefusal(err))
+	if err != nil {
 		return fmt.Errorf("storing changes of the index: %w", err)
 	}
 	return s.recordReplicaFile(f, nil)

@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/minio/minio-go/v7"
+
 	"coffer/proxy/internal/index"
 	"coffer/test/backendtest"
 	"coffer/test/faulty"
@@ -126,17 +128,31 @@ func TestLostMarkerInReplica(t *testing.T) {
 	s.expect("after removing the marker again", "key, lost:")
 }
 
-// A deletion needs its delta, unless the target is full.
+// A deletion needs its delta, unless the target refuses it. Later deletions then leave the next attempt to Maintain.
 func TestDeletionWithoutDelta(t *testing.T) {
-	s := newReplicatedStore(t, "")
-	for failure, want := range map[error]error{upstream.ErrFull: nil, upstream.ErrUnavailable: upstream.ErrUnavailable} {
+	s, ctx := newReplicatedStore(t, ""), t.Context()
+	denied := minio.ErrorResponse{Code: minio.AccessDenied}
+	for failure, want := range map[error]error{upstream.ErrFull: nil, denied: nil, upstream.ErrUnavailable: upstream.ErrUnavailable} {
 		s.must(s.put("key", nil))
+		s.faults.Reset()
 		s.faults.Add(faulty.Fault{Op: faulty.Put, Err: failure})
-		if _, err := s.Delete(t.Context(), DeleteRequest{Bucket: "bucket", Key: "key"}); !errors.Is(err, want) {
-			t.Errorf("%v: got %v", failure, err)
+		for range 3 {
+			if _, err := s.Delete(ctx, DeleteRequest{Bucket: "bucket", Key: "key"}); !errors.Is(err, want) {
+				t.Errorf("%v: got %v", failure, err)
+			}
+		}
+		if n := s.faults.Calls(faulty.Put); want == nil && n != 1 {
+			t.Errorf("%v: %d deltas were sent, want 1", failure, n)
 		}
 		s.faults.Reset()
 		s.expect(failure.Error(), ", lost:")
+
+		s.Maintain(ctx)
+		before := len(s.replicaFiles())
+		s.remove("key")
+		if len(s.replicaFiles()) != before+1 {
+			t.Errorf("%v: the next deletion has stored no delta", failure)
+		}
 	}
 }
 

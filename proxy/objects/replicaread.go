@@ -62,30 +62,29 @@ func Exist(ctx context.Context, backend upstream.Backend, id seal.ID) (bool, err
 	return false, err
 }
 
-// surveyReplica merges the files of the replica that this index has not written, and checks those that it has. It is the first
-// step of a comparison, so that a missing file counts as lost only if the replica has no tombstone for it.
-func (c *comparison) surveyReplica(ctx context.Context) error {
-	r := &c.replica
+// survey merges the files of the replica that this index has not written, and checks those that it has. It precedes each
+// comparison, so that a missing file counts as lost only if the replica has no tombstone for it.
+func (m *replicaMerge) survey(ctx context.Context) error {
+	r := &m.replica
 	r.upkeep.Lock()
 	defer r.upkeep.Unlock()
 
-	m := &replicaMerge{comparison: c}
 	for round := 1; ; round++ {
-		listed, err := c.listReplica(ctx)
+		listed, err := m.listReplica(ctx)
 		if err != nil {
 			return err
 		}
-		own, err := c.ownReplicaFiles(ctx)
+		own, err := m.ownReplicaFiles(ctx)
 		if err != nil {
 			return err
 		}
-		if err := c.checkOwnFiles(ctx, own, listed); err != nil {
+		if err := m.checkOwnFiles(ctx, own, listed); err != nil {
 			return err
 		}
 
 		// A predecessor deletes a file only after storing its replacement, which the next listing shows.
 		m.vanished = false
-		if err := m.mergeFiles(ctx, c.unreadFiles(listed, own)); err != nil {
+		if err := m.mergeFiles(ctx, m.unreadFiles(listed, own)); err != nil {
 			return err
 		}
 		if !m.vanished || round == maxSurveyRounds {
@@ -123,18 +122,18 @@ func (s *Store) unreadFiles(listed map[string]index.ReplicaFile, own []index.Rep
 }
 
 // checkOwnFiles makes the next compaction write a base if the backend has lost or damaged a file of this index.
-func (c *comparison) checkOwnFiles(ctx context.Context, own []index.ReplicaFile, listed map[string]index.ReplicaFile) error {
+func (m *replicaMerge) checkOwnFiles(ctx context.Context, own []index.ReplicaFile, listed map[string]index.ReplicaFile) error {
 	for _, f := range own {
-		name := c.replicaName(f)
-		if listed[name].Size >= f.Size && !c.opts.verify.has(name) {
+		name := m.replicaName(f)
+		if listed[name].Size >= f.Size && !m.opts.verify.has(name) {
 			continue
 		}
 
 		skip := func(*index.Record) error { return nil }
-		err := c.scrub(ctx, name, func(ctx context.Context) error { return c.readReplicaFile(ctx, name, skip) })
+		err := m.scrub(ctx, name, func(ctx context.Context) error { return m.readReplicaFile(ctx, name, skip) })
 		if missingOrDamaged(err) {
-			c.log.Warn("a file of the index on the target is missing or damaged; replacing it", zap.Error(err))
-			c.replica.broken = true
+			m.log.Warn("a file of the index on the target is missing or damaged; replacing it", zap.Error(err))
+			m.replica.broken = true
 		} else if err != nil {
 			return err
 		}
@@ -161,7 +160,9 @@ func (s *Store) readReplicaFile(ctx context.Context, name string, fn func(*index
 
 // replicaMerge imports files of the replica into the index.
 type replicaMerge struct {
-	*comparison
+	*Store
+	opts       reconcileOptions
+	progress   *Rebuild
 	newestBase uint64 // the generation of the newest intact base so far
 
 	results  sync.Mutex // guards vanished and replica.others while files are read concurrently
@@ -206,12 +207,15 @@ func (m *replicaMerge) mergeFiles(ctx context.Context, files []index.ReplicaFile
 func (m *replicaMerge) mergeFile(ctx context.Context, f index.ReplicaFile) (intact bool, err error) {
 	defer m.progress.addDone(1)
 	name := m.replicaName(f)
-	withRows := m.opts.takeover && f.Generation > m.newestBase
 	err = m.readOrRepair(ctx, func(ctx context.Context) error {
+		switch withRows := m.opts.takeover && f.Generation > m.newestBase; {
+		case withRows && f.Base:
+			return m.loadBase(ctx, name)
+		case withRows:
+			return m.readReplicaFile(ctx, name, func(r *index.Record) error { return m.mergeRecord(ctx, r) })
+		}
 		return m.readReplicaFile(ctx, name, func(r *index.Record) error {
-			if !withRows {
-				r.Object = nil
-			}
+			r.Object = nil
 			return m.mergeRecord(ctx, r)
 		})
 	})
@@ -233,6 +237,24 @@ func (m *replicaMerge) mergeFile(ctx context.Context, f index.ReplicaFile) (inta
 	}
 	m.replica.others[name] = false
 	return err == nil, nil
+}
+
+// loadBase imports the named base before the store serves clients, which is fastest if the index is new.
+func (m *replicaMerge) loadBase(ctx context.Context, name string) error {
+	loader, err := m.index.NewLoader()
+	if err != nil {
+		return err
+	}
+	err = m.readReplicaFile(ctx, name, func(r *index.Record) error {
+		if err := m.observe(ctx, r.LastGeneration()); err != nil {
+			return err
+		}
+		if loaded, err := loader.Load(r); loaded || err != nil {
+			return err
+		}
+		return m.mergeRecord(ctx, r)
+	})
+	return cmp.Or(loader.Close(), err)
 }
 
 // mergeRecord imports r, and notes if it vouches for the existence of its version.

@@ -21,6 +21,9 @@ const (
 	isLost   = "lost"
 )
 
+// unknownOrder is that of a null version whose last write or deletion has failed.
+const unknownOrder = -1
+
 // expectation is what clients may find in a version, or in the bucket "spare", whose tags count as its content.
 type expectation struct {
 	states map[string]bool // the last confirmed one, and the results of later requests that have failed
@@ -30,6 +33,8 @@ type expectation struct {
 	// failed, or its record is gone.
 	ghosts  map[string]bool
 	haunted bool
+
+	order int // of the write that has created a version with an ID, or the last confirmed one of a null version
 
 	saved []savedFile // files that have existed
 }
@@ -56,7 +61,11 @@ type request struct {
 // wrote records a write of content.
 func (w *world) wrote(n index.Name, content string, confirmed bool) {
 	e := w.expectation(n)
+	if n.Version == "" {
+		e.order = unknownOrder
+	}
 	if confirmed {
+		e.order = w.requests
 		e.states, e.tags, e.haunted = map[string]bool{}, map[string]bool{}, false
 		w.saveFiles(n, content)
 	} else {
@@ -102,61 +111,126 @@ func (w *world) use(n index.Name) {
 
 // newRequest returns a random change.
 func (w *world) newRequest() (string, request) {
-	switch n := w.rand.IntN(20); {
-	case n < 5:
-		return w.put("plain")
-	case n < 6:
-		return w.put("versions")
-	case n < 8:
-		return w.putMarker()
-	case n < 13:
-		return w.setTag(w.anyVersion())
-	case n < 19:
-		return w.deleteVersions()
+	if w.rand.IntN(20) == 0 {
+		return w.changeBucket()
 	}
-	return w.changeBucket()
+	return w.newObjectRequest()
 }
 
-func (w *world) put(bucket string) (string, request) {
-	n, order := w.anyKey(bucket), w.step
-	write := &Write{Bucket: bucket, Key: n.Key}
-	if bucket == "versions" {
-		n.Version = fmt.Sprintf("%032x", order)
-		write.version = n.Version
+func (w *world) newObjectRequest() (string, request) {
+	w.requests++
+	switch n := w.rand.IntN(22); {
+	case n < 5:
+		return w.put("plain")
+	case n < 7:
+		return w.put("versions")
+	case n < 9:
+		return w.putMarker()
+	case n < 11:
+		return w.upload()
+	case n < 16:
+		return w.setTag(w.anyVersion())
+	}
+	return w.deleteVersions()
+}
+
+// newWrite returns the name of a new version of a key, and a function that prepares its write. It chooses the ID itself, because a
+// client does not learn that of a failed request.
+func (w *world) newWrite(bucket string) (n index.Name, prepare func(*Store) (*Write, error)) {
+	n = w.anyKey(bucket)
+	if bucket == "versions" && !w.suspended {
+		n.Version = fmt.Sprintf("%032x", w.requests)
+		w.expectation(n).order = w.requests
 	}
 	w.use(n)
 
-	// Objects above simulatedMaxRewrite get attribute files.
-	text := fmt.Sprintf("%0*d", simulatedMaxRewrite+w.rand.IntN(3), order)
+	return n, func(s *Store) (*Write, error) {
+		write := &Write{Bucket: bucket, Key: n.Key}
+		if err := s.PrepareWrite(w.ctx, write); err != nil {
+			return nil, err
+		}
+		if (write.version == "") != (n.Version == "") {
+			w.t.Errorf("the write of %v has used outdated settings of its bucket", n)
+		}
+		write.version = n.Version
+		return write, nil
+	}
+}
+
+// newContent returns a text that no other request has. Objects above simulatedMaxRewrite get attribute files.
+func (w *world) newContent() string {
+	return fmt.Sprintf("%0*d", simulatedMaxRewrite+w.rand.IntN(3), w.requests)
+}
+
+func (w *world) put(bucket string) (string, request) {
+	n, prepare := w.newWrite(bucket)
+	text := w.newContent()
 	send := func(s *Store) error {
-		_, err := s.Put(w.ctx, write, content(text))
+		write, err := prepare(s)
+		if err == nil {
+			_, err = s.Put(w.ctx, write, content(text))
+		}
 		return err
 	}
 	return fmt.Sprint("put ", n, " ", text), request{send, func(ok bool) { w.wrote(n, text, ok) }}
 }
 
-// putMarker adds a delete marker. It chooses the ID itself, because a client does not learn that of a failed request.
+// upload starts a multipart upload, or completes the last one, whose file then has a generation from before the steps in between.
+func (w *world) upload() (string, request) {
+	if r := w.completion; r != nil {
+		w.completion = nil
+		return "complete the upload", *r
+	}
+
+	n, prepare := w.newWrite("plain")
+	text := w.newContent()
+	var u *index.Upload
+	start := func(s *Store) error {
+		write, err := prepare(s)
+		if err == nil {
+			u, err = s.StartUpload(w.ctx, write, "", "")
+		}
+		if err == nil {
+			_, err = s.PutPart(w.ctx, n.Bucket, n.Key, u, 1, content(text))
+		}
+		return err
+	}
+	complete := func(s *Store) error {
+		all := func(_ *index.Upload, parts []index.UploadedPart) (PartList, error) {
+			return PartList{Parts: parts}, nil
+		}
+		_, err := s.Complete(w.ctx, &Write{Bucket: n.Bucket, Key: n.Key}, u.ID, all)
+		return err
+	}
+	record := func(confirmed bool) {
+		if confirmed {
+			w.completion = &request{complete, func(ok bool) { w.wrote(n, text, ok) }}
+		}
+	}
+	return fmt.Sprint("start to upload ", n, " ", text), request{start, record}
+}
+
 func (w *world) putMarker() (string, request) {
-	n, order := w.anyKey("versions"), w.step
-	n.Version = fmt.Sprintf("%032x", order)
-	w.use(n)
+	n, prepare := w.newWrite("versions")
 	send := func(s *Store) error {
+		write, err := prepare(s)
+		if err != nil {
+			return err
+		}
 		loc, err := s.locate(n.Bucket, n.Key, n.Version)
 		if err != nil {
 			return err
 		}
 		o := &index.Object{DeleteMarker: true}
-		return s.replace(w.ctx, &Write{Bucket: n.Bucket, Key: n.Key}, loc, o, nil, func(ctx context.Context) error {
-			return s.sendMarker(ctx, loc, o)
-		})
+		return s.replace(w.ctx, write, loc, o, nil, func(ctx context.Context) error { return s.sendMarker(ctx, loc, o) })
 	}
 	return fmt.Sprint("mark ", n), request{send, func(ok bool) { w.wrote(n, isMarker, ok) }}
 }
 
 func (w *world) setTag(n index.Name) (string, request) {
-	tag := fmt.Sprint("tag", w.step)
+	tag := fmt.Sprint("tag", w.requests)
 	headers := map[string]string{"tag": tag}
-	byCopy := n.Version == "" && w.rand.IntN(2) == 0
+	byCopy := n.Bucket == "plain" && w.rand.IntN(2) == 0
 	send := func(s *Store) error {
 		v, err := s.Find(w.ctx, n.Bucket, n.Key, index.VersionID(n.Version))
 		if err != nil {
@@ -274,7 +348,13 @@ func (w *world) read(bucket, key, id string) (state, tag, version string) {
 
 // check reads everything, and fails the test if clients have reason to complain.
 func (w *world) check() {
+	w.checkObjects()
+	w.checkBucket()
+}
+
+func (w *world) checkObjects() {
 	newest := make(map[string]index.Name) // of the versioned keys
+	unordered := make(map[string]bool)
 	for _, n := range w.names {
 		state, tag, _ := w.read(n.Bucket, n.Key, index.VersionID(n.Version))
 		e := w.expectation(n)
@@ -288,11 +368,18 @@ func (w *world) check() {
 		case state != absent && state != isLost && state != isMarker && !e.tags[tag]:
 			w.fail("%v has the tag %q, want one of %v", n, tag, e.tags)
 		}
-		if state != absent && n.Version != "" {
+		if state == absent || n.Bucket != "versions" {
+			continue
+		}
+		if n.Version == "" && (e.order == unknownOrder || e.states[absent]) {
+			unordered[n.Key] = true
+		}
+		if rival, ok := newest[n.Key]; !ok || e.order > w.expectation(rival).order {
 			newest[n.Key] = n
 		}
 	}
 
+	maps.DeleteFunc(newest, func(key string, _ index.Name) bool { return unordered[key] })
 	for key, n := range newest {
 		state, _, version := w.read(n.Bucket, key, "")
 		e := w.expectation(n)
@@ -305,11 +392,11 @@ func (w *world) check() {
 			w.fail("%v hides the object", n)
 		}
 	}
-	w.checkBucket()
 }
 
 // checkBucket allows ghosts after any deletion, because the replica does not cover buckets.
 func (w *world) checkBucket() {
+	w.must(w.current.store.catchUpUnlocked(spareBucket.Bucket, ""))
 	w.must(w.current.store.resolveKey(w.ctx, spareBucket.Bucket, ""))
 	state := absent
 	b, err := w.current.store.Bucket(spareBucket.Bucket)

@@ -124,6 +124,15 @@ func (l *link) Copy(ctx context.Context, dst, src string, o upstream.PutOptions)
 	})
 }
 
+func (l *link) CompleteMultipart(
+	ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions,
+) (upstream.Info, error) {
+	return upstream.Info{}, l.change(ctx, func(ctx context.Context) error {
+		_, err := l.ObjectBackend.CompleteMultipart(ctx, name, id, parts, o)
+		return err
+	})
+}
+
 func (l *link) Delete(ctx context.Context, name string) error {
 	return l.change(ctx, func(ctx context.Context) error { return l.ObjectBackend.Delete(ctx, name) })
 }

@@ -43,7 +43,11 @@ func TestSimulation(t *testing.T) {
 			w := newWorld(t, uint64(seed))
 			for w.step = 1; w.step <= simulationSteps; w.step++ {
 				w.takeStep(seed%2 == 1)
-				w.check()
+
+				// Reading a key makes a new gateway catch up with it, which the next change should sometimes have to do itself.
+				if !w.current.store.IsTakingOver() || w.rand.IntN(3) == 0 {
+					w.check()
+				}
 			}
 			for range 3 {
 				w.surviveForgery()
@@ -54,13 +58,15 @@ func TestSimulation(t *testing.T) {
 
 // world is a target with its gateways and clients.
 type world struct {
-	t      *testing.T
-	ctx    context.Context
-	rand   *rand.Rand
-	dir    string
-	target upstream.ObjectBackend
-	step   int
-	trace  []string
+	t        *testing.T
+	ctx      context.Context
+	rand     *rand.Rand
+	dir      string
+	target   upstream.ObjectBackend
+	drive    *drive // the target, as gateways see it
+	step     int
+	requests int // that clients have made
+	trace    []string
 
 	keys    *seal.Keys
 	epochs  uint64
@@ -75,6 +81,8 @@ type world struct {
 	lastUsed      index.Name
 	expected      map[index.Name]*expectation
 	replicaHarmed bool
+	suspended     bool     // versioning in the bucket "versions"
+	completion    *request // of an unfinished upload
 }
 
 // gateway is a machine with a state folder.
@@ -105,10 +113,17 @@ func newWorld(t *testing.T, seed uint64) *world {
 	w.target, err = folder.Create(filepath.Join(dir, "target"))
 	w.must(err)
 
+	w.drive = &drive{ObjectBackend: w.target}
 	w.takeOver(w.newGateway(w.keys))
 	s := w.current.store
 	w.must(errors.Join(s.CreateBucket(w.ctx, "plain", ""), s.CreateBucket(w.ctx, "versions", "")))
 	w.must(s.SetVersioning(w.ctx, "versions", "Enabled"))
+
+	// Half of the histories start with a base.
+	if seed%4 < 2 {
+		w.serveWithoutCrash()
+		s.Maintain(w.ctx)
+	}
 	return w
 }
 
@@ -130,8 +145,14 @@ func (w *world) must(err error) {
 
 func (w *world) takeStep(harmReplica bool) {
 	switch n := w.rand.IntN(100); {
-	case n < 46:
+	case n < 38:
 		w.serve()
+	case n < 40:
+		w.toggleVersioning()
+	case n < 44:
+		w.serveDuringComparison()
+	case n < 46:
+		w.lag()
 	case n < 50:
 		w.deleteReplaced()
 	case n < 60:
@@ -165,7 +186,7 @@ func (w *world) takeStep(harmReplica bool) {
 func (w *world) newGateway(keys *seal.Keys) *gateway {
 	dir, err := os.MkdirTemp(w.dir, "state")
 	w.must(err)
-	return &gateway{dir: dir, keys: keys, link: &link{ObjectBackend: w.target}}
+	return &gateway{dir: dir, keys: keys, link: &link{ObjectBackend: w.drive}}
 }
 
 // open starts g in a new epoch.
@@ -182,6 +203,7 @@ func (w *world) open(g *gateway, isOwner func() bool) (err error) {
 	g.later = new(postponed)
 	g.store, err = Open(w.ctx, Config{
 		Backend: g.link, Keys: g.keys, Dir: g.dir, Log: zap.NewNop(), Epoch: epoch, EpochInterval: time.Hour,
+		Claim: epoch, ServeEarly: true,
 		maxRewrite: simulatedMaxRewrite, background: g.later,
 	})
 	return err
@@ -281,6 +303,22 @@ func (w *world) deleteReplaced() {
 		return nil
 	}
 	w.attempt("delete replaced files", run, func(bool) {})
+}
+
+// toggleVersioning suspends or enables versioning. The client repeats a request that fails.
+func (w *world) toggleVersioning() {
+	w.suspended = !w.suspended
+	status := "Enabled"
+	if w.suspended {
+		status = "Suspended"
+	}
+	set := func(s *Store) error { return s.SetVersioning(w.ctx, "versions", status) }
+
+	confirmed := false
+	w.attempt("versioning "+status, set, func(ok bool) { confirmed = ok })
+	if !confirmed {
+		w.must(set(w.current.store))
+	}
 }
 
 // housekeeping is [Store.Maintain] with a comparison, and sometimes with a new base.

@@ -107,6 +107,14 @@ type Config struct {
 	CacheDir  string
 	CacheSize int64
 
+	// Claim, if not nil, is like Epoch but does not wait for the previous gateway to stop, which lets [Open] load the replica in the
+	// meantime.
+	Claim Epoch
+
+	// ServeEarly lets [Open] return before the comparison of a takeover, if the replica has a base. The caller should then call
+	// [Store.ContinueTakeover].
+	ServeEarly bool
+
 	// EpochInterval is how long a result of Epoch is relied on. It is for tests, and 0 means five seconds.
 	EpochInterval time.Duration
 
@@ -132,7 +140,9 @@ type Store struct {
 	locks   keyLocks
 	epoch   epochGuard
 	replica replica
-	cache   *cache.Cache
+
+	takeover atomic.Pointer[takeover] // nil once the index is complete
+	cache    *cache.Cache
 
 	background background
 
@@ -160,13 +170,9 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 		return nil, fmt.Errorf("creating the gateway's state folder: %w", err)
 	}
 
-	var first, number uint64
-	if c.Epoch != nil {
-		var err error
-		first, number, err = c.Epoch(ctx)
-		if err != nil && number == 0 {
-			return nil, err
-		}
+	first, number, err := c.claim(ctx)
+	if err != nil {
+		return nil, err
 	}
 
 	ix, complete, err := index.Open(c.Dir, c.Keys, first)
@@ -189,7 +195,6 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 		dir:     c.Dir,
 		log:     c.Log,
 		epoch:   epochGuard{fetch: c.Epoch, interval: interval, soleWriterSince: first, number: number},
-		opened:  time.Now().Round(0),
 		replica: replica{turn: semaphore.NewWeighted(1), others: make(map[string]bool)},
 
 		cache: cache.Open(c.CacheDir, c.CacheSize, c.Log),
@@ -199,23 +204,61 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 	}
 	ix.OnDrop(s.cache.Drop)
 	s.epoch.life, s.epoch.stop = context.WithCancel(context.WithoutCancel(ctx))
-	if err := s.prepare(ctx, complete, cmp.Or(c.Rebuild, new(Rebuild))); err != nil {
+	if err := s.prepare(ctx, c, complete); err != nil {
 		return nil, errors.Join(err, s.release())
 	}
 	ix.OnChange(c.Changed)
 	return s, nil
 }
 
+// claim returns the epoch in which the store opens, without waiting for the previous gateway if it can.
+func (c *Config) claim(ctx context.Context) (first, number uint64, err error) {
+	if c.Claim != nil {
+		// After a failure, Epoch explains it.
+		if first, number, err := c.Claim(ctx); err == nil {
+			return first, number, nil
+		}
+	}
+	return c.awaitEpoch(ctx)
+}
+
+// awaitEpoch calls c.Epoch, and accepts an epoch that only allows reading.
+func (c *Config) awaitEpoch(ctx context.Context) (first, number uint64, err error) {
+	if c.Epoch == nil {
+		return 0, 0, nil
+	}
+	first, number, err = c.Epoch(ctx)
+	if number != 0 {
+		return first, number, nil
+	}
+	return first, number, err
+}
+
 // prepare makes a new store ready to serve requests. complete is the result of [index.Open].
-func (s *Store) prepare(ctx context.Context, complete bool, progress *Rebuild) (err error) {
+func (s *Store) prepare(ctx context.Context, c Config, complete bool) (err error) {
 	s.replica.files, err = s.index.ReplicaFiles()
 	if err != nil {
 		return err
 	}
-	if !complete {
-		if err := s.takeOver(ctx, progress); err != nil {
-			return err
+
+	awaitPredecessor := func() error {
+		defer func() { s.opened = time.Now().Round(0) }()
+		if c.Claim == nil {
+			return nil
 		}
+		first, _, err := c.awaitEpoch(ctx)
+		if err == nil && first != s.epoch.soleWriterSince {
+			return ErrEpochEnded
+		}
+		return err
+	}
+	if complete {
+		err = awaitPredecessor()
+	} else {
+		err = s.takeOver(ctx, c, awaitPredecessor)
+	}
+	if err != nil {
+		return err
 	}
 	return s.cleanSpool()
 }
@@ -242,6 +285,8 @@ func (s *Store) Close() error {
 func (s *Store) release() error {
 	s.epoch.stop()
 	s.AwaitDeletions()
+	s.epoch.stop()
+	s.stopTakeover()
 	s.epoch.close()
 	return s.index.Close()
 }
@@ -249,6 +294,12 @@ func (s *Store) release() error {
 // Maintain resolves writes with an unknown outcome, updates the replica and removes abandoned uploads. On the first call and
 // daily thereafter, it also runs [Store.Compare]. Call it every minute.
 func (s *Store) Maintain(ctx context.Context) {
+	// All tasks but the delta need a complete index.
+	if err := s.awaitTakeoverFor(ctx, time.Minute); err != nil {
+		s.maintainTakeover(ctx, err)
+		return
+	}
+
 	s.cache.Trim()
 
 	// Each task runs even if an earlier one has failed.

@@ -41,9 +41,7 @@ func (c *comparison) reconcileUnidentified(ctx context.Context) error {
 		hash := c.keys.HashName(bucket, key)
 		files := c.unidentified[hash]
 		delete(c.unidentified, hash)
-		return c.eachLocation(bucket, key, files, func(loc location, files []file) error {
-			return c.withKey(ctx, loc, func() error { return c.reconcile(ctx, loc, files, c.opts) })
-		})
+		return c.eachLocation(bucket, key, files, func(loc location, files []file) error { return c.reconcileFiles(ctx, loc, files) })
 	})
 	if err != nil {
 		return err

@@ -220,11 +220,20 @@ func (s *Store) resolveFailed(ctx context.Context, intents ...index.Intent) {
 
 // resolve brings the index entry of an object version or bucket up to date before it is used. If a write was
 // interrupted, resolve asks the backend whether the write took effect. It also indexes any damaged, previously
-// unidentifiable files that belong to the object key. The caller must hold the lock of the key or bucket.
+// unidentifiable files that belong to the object key, and catches up with the previous gateway during a takeover. The caller
+// must hold the lock of the key or bucket.
 func (s *Store) resolve(ctx context.Context, loc location) error {
+	if err := s.catchUp(ctx, loc); err != nil {
+		return err
+	}
 	if err := s.resolveUnidentified(ctx, loc); err != nil {
 		return err
 	}
+	return s.resolveIntent(ctx, loc)
+}
+
+// resolveIntent is the part of [Store.resolve] that concerns an interrupted write.
+func (s *Store) resolveIntent(ctx context.Context, loc location) error {
 	intent, ok := s.index.Unresolved(loc.Name())
 	if !ok {
 		return nil
@@ -275,7 +284,7 @@ func (s *Store) resolveKey(ctx context.Context, bucket, key string) error {
 	if err != nil {
 		return err
 	}
-	if len(unidentified) > 0 {
+	if len(unidentified) > 0 || s.isBehind(bucket, key) {
 		if err := s.resolveName(ctx, index.Name{Bucket: bucket, Key: key}); err != nil {
 			return err
 		}

@@ -180,7 +180,7 @@ func (i *instance) storeError() error {
 var rebuildProblem = problem.Problem{
 	ID: "rebuild", Kind: problem.Endpoint, Severity: problem.Warning, After: time.Hour,
 	Anonymized: "the S3 gateway is rebuilding its index",
-	Text:       "The S3 gateway refuses requests until it has rebuilt its index.",
+	Text:       "The S3 gateway refuses some or all requests until it has rebuilt its index.",
 }
 
 // Health describes the gateway. It returns nil if the gateway is off.
@@ -255,6 +255,9 @@ func (runner *Runner) Test(ctx context.Context) error {
 	}
 
 	for {
+		// The store loads the index while the next call waits.
+		e.StartOpening()
+
 		// The gateway works only if it holds the claim. This call waits out a takeover and clears the warning about the
 		// other machine.
 		if _, _, err := runner.epoch(e)(ctx); err != nil {

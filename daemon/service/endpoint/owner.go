@@ -17,6 +17,7 @@ import (
 
 	"coffer/internal/errhint"
 	"coffer/internal/jsonkeep"
+	"coffer/internal/sleep"
 	"coffer/internal/statefile"
 	"coffer/keyring"
 	"coffer/machine"
@@ -70,6 +71,10 @@ type Owner struct {
 	// takeover.
 	sem  *semaphore.Weighted
 	file statefile.File[localClaim] // its Path is "" until this process has made a claim
+
+	// Under the claim with the number waitNumber, the previous process may write until waitEnds.
+	waitNumber uint64
+	waitEnds   time.Time
 }
 
 // NewOwner returns a handle for becoming the only writer of the S3 objects on t. It does not contact the target;
@@ -124,6 +129,25 @@ func (o *Owner) readClaims(ctx context.Context) (*claimState, error) {
 // A full or read-only target may still hold this machine's earlier record. Epoch then returns valid epochs along with
 // the error, and the objects are safe to read.
 func (o *Owner) Epoch(ctx context.Context) (first, number uint64, err error) {
+	for {
+		var wait time.Duration
+		first, number, err = o.claim(ctx, &wait)
+		if wait <= 0 {
+			return first, number, err
+		}
+		if !sleep.For(ctx, wait) {
+			return 0, 0, fmt.Errorf("%s: %w until it has noticed this one", o.target.Name, ErrOtherEndpoint)
+		}
+	}
+}
+
+// Claim is like [Owner.Epoch], but does not wait for the previous process, so it does not entitle the caller to write.
+func (o *Owner) Claim(ctx context.Context) (first, number uint64, err error) {
+	return o.claim(ctx, new(time.Duration))
+}
+
+// claim implements [Owner.Claim], and sets wait if the previous process may still be writing.
+func (o *Owner) claim(ctx context.Context, wait *time.Duration) (first, number uint64, err error) {
 	if err := o.sem.Acquire(ctx, 1); err != nil {
 		return 0, 0, err
 	}
@@ -163,10 +187,8 @@ func (o *Owner) Epoch(ctx context.Context) (first, number uint64, err error) {
 			err = c.acquire(ctx, claim{ID: o.id, From: o.from})
 		case local.LockScope != o.lockScope:
 			// The claim is stored, but the previous process may still be writing.
-			select {
-			case <-time.After(takeoverDelay):
-			case <-ctx.Done():
-				return 0, 0, fmt.Errorf("%s: %w until it has noticed this one", o.target.Name, ErrOtherEndpoint)
+			if *wait = o.remainingWait(local.Number); *wait > 0 {
+				return local.First, local.Number, nil
 			}
 			local.LockScope = o.lockScope
 			err = c.saveLocal()
@@ -182,6 +204,15 @@ func (o *Owner) Epoch(ctx context.Context) (first, number uint64, err error) {
 		}
 	}
 	return 0, 0, fmt.Errorf("%s did not store the S3 gateway's claim: %w", o.target.Name, upstream.ErrUnavailable)
+}
+
+// remainingWait returns what is left of takeoverDelay, which starts with the first call for a claim. The caller must hold o.sem.
+func (o *Owner) remainingWait(number uint64) time.Duration {
+	if o.waitNumber != number {
+		o.waitNumber = number
+		o.waitEnds = time.Now().Add(takeoverDelay)
+	}
+	return time.Until(o.waitEnds)
 }
 
 // Release records that this process has stopped writing, so that the next one need not wait, even after a reboot.

@@ -9,7 +9,7 @@ import (
 // journal records which versions have changed since the last base of the replica, so that a delta needs no scan of the whole
 // index. Its entries are grouped into periods, each named after the generation at which it has started.
 type journal struct {
-	// enabled is false during a takeover, whose changes reach the replica through the base that follows it.
+	// enabled is false while a takeover serves no clients. Those changes reach the replica through the base that follows it.
 	enabled atomic.Bool
 
 	mu     sync.RWMutex // held shared by each commit, so that a period that has ended gets no more entries
@@ -38,6 +38,16 @@ func replicaFileKey(generation uint64) []byte {
 func (b *Batch) noteChange(n Name) {
 	if n.Key != "" && b.index.journal.enabled.Load() {
 		b.changed = append(b.changed, n)
+	}
+}
+
+// StartJournal makes an index that is not yet complete record its changes.
+func (ix *Index) StartJournal() { ix.journal.enabled.Store(true) }
+
+// DropJournal removes all entries of the journal.
+func (b *Batch) DropJournal() {
+	if b.err == nil {
+		b.err = b.batch.DeleteRange([]byte{rowJournal}, []byte{rowJournal + 1}, nil)
 	}
 }
 

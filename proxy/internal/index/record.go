@@ -148,12 +148,18 @@ func (ix *Index) Import(r *Record) (hasLiveRow bool, err error) {
 	o := r.Object
 	hasLiveRow = o != nil && !tombstone.Covers(o)
 	if hasLiveRow && o.supersedes(old) {
-		o.clearLocalFields()
-		o.Version = r.Version
-		o.Imported = true
-		batch.ReplaceObject(r.Bucket, r.Key, old, o, r.Parts)
+		batch.ReplaceObject(r.Bucket, r.Key, old, r.importedRow(), r.Parts)
 	}
 	return hasLiveRow, batch.CommitNoSync()
+}
+
+// importedRow turns r.Object into a row of this index.
+func (r *Record) importedRow() *Object {
+	o := r.Object
+	o.clearLocalFields()
+	o.Version = r.Version
+	o.Imported = true
+	return o
 }
 
 // supersedes reports whether the imported row o should replace old, which may be nil. Of two equal rows, a lost one wins, because

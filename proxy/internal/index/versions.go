@@ -18,6 +18,11 @@ func (ix *Index) Version(bucket, key, id string) (*Object, error) {
 	}
 }
 
+// EachVersion calls fn for the versions of a key, newest first, until fn returns an error.
+func (ix *Index) EachVersion(bucket, key string, fn func(*Object) error) error {
+	return scan(ix, nameKey(rowObject, bucket, key), nil, func(_ []byte, o *Object) (bool, error) { return true, fn(o) })
+}
+
 // pointerKey returns the key of the row that holds the generation of the version with the given ID.
 func pointerKey(bucket, key, id string) []byte {
 	return append(nameKey(rowPointer, bucket, key), id...)
