@@ -86,4 +86,6 @@ type TrafficHour struct {
 	Failed         int64 // of those, through no fault of the client
 	Refused        int64 // for lack of a valid signature or of a right
 	Received, Sent int64 // bytes
+
+	CacheHits, CacheMisses int64 // downloads; both are 0 without a cache
 }

@@ -16,6 +16,7 @@ import (
 	"go.uber.org/zap/zaptest"
 
 	"coffer/proxy/internal/sign"
+	"coffer/proxy/objects"
 	"coffer/seal"
 	"coffer/test/testuser"
 	"coffer/upstream"
@@ -142,6 +143,7 @@ func (e *testEndpoint) storedName(bucket, key, version string) string {
 // fileWith returns the name in the backend that begins with prefix, or "" if there is none.
 func (e *testEndpoint) fileWith(prefix string) (name string) {
 	e.t.Helper()
+	e.ifOpen((*objects.Store).AwaitDeletions)
 	err := e.config.Backend.List(e.t.Context(), prefix, "", func(info upstream.Info) error {
 		if name != "" || len(info.Name) != len(prefix)+16 {
 			return fmt.Errorf("unexpected file %q", info.Name)

@@ -131,7 +131,7 @@ func sendObject(w http.ResponseWriter, rq *request, v *objects.Version) error {
 // sendSpan sends the response headers and a byte range of the object version v. If it fails partway through the
 // response, [Endpoint.sendError] later closes the connection.
 func sendSpan(w http.ResponseWriter, rq *request, v *objects.Version, span s3.Span) error {
-	content, err := rq.store.Open(rq.Context(), v, span.Off, span.N)
+	content, err := rq.store.OpenCached(rq.Context(), v, span.Off, span.N, rq.cacheMode())
 	if err != nil {
 		return err
 	}
@@ -145,6 +145,8 @@ func sendSpan(w http.ResponseWriter, rq *request, v *objects.Version, span s3.Sp
 	if n != span.N {
 		return fmt.Errorf("%d bytes of %d: %w", n, span.N, seal.ErrCorrupt)
 	}
+
+	rq.recordDownload(content)
 
 	// An empty range triggers no write, so the header may not have been sent yet.
 	response.sendHeaderOnce()

@@ -19,6 +19,7 @@ type metrics struct {
 	corrupt  prometheus.Counter
 
 	unauthenticated *prometheus.CounterVec
+	cacheReads      *prometheus.CounterVec
 	byBucket        *prometheus.CounterVec
 }
 
@@ -44,6 +45,9 @@ func newMetrics(r prometheus.Registerer) *metrics {
 			Name: "unauthenticated_requests_total",
 			Help: "Requests that were refused without a valid signature, by S3 error code. They are not logged.",
 		}, []string{"code"}),
+		cacheReads: f.NewCounterVec(prometheus.CounterOpts{
+			Name: "cache_reads_total", Help: "Downloads by clients, by result: hit if the cache has answered, and otherwise miss.",
+		}, []string{"result"}),
 		byBucket: f.NewCounterVec(prometheus.CounterOpts{
 			Name: "bucket_requests_total", Help: "S3 requests answered for an existing bucket, by bucket and status.",
 		}, []string{"bucket", "status"}),
@@ -55,6 +59,9 @@ func (m *metrics) request(rq *request, bucket string, took time.Duration, failur
 	status := strconv.Itoa(rq.response.status)
 	m.requests.WithLabelValues(rq.op.name, status).Inc()
 	m.seconds.WithLabelValues(rq.op.name).Observe(took.Seconds())
+	if rq.cacheResult != notCounted {
+		m.cacheReads.WithLabelValues(string(rq.cacheResult)).Inc()
+	}
 	if rq.accessKey == nil && !rq.public && failure != nil {
 		m.unauthenticated.WithLabelValues(failure.Code).Inc()
 	}

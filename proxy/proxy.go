@@ -42,6 +42,8 @@ type Config struct {
 	StateDir string                 // required: folder for the index and the spool
 	Access   []AccessKey            // client credentials; see SetAccess
 
+	CacheSize int64 // bytes in StateDir for recently written and read objects; 0 means no cache
+
 	Region string // region that the gateway reports; "" means us-east-1. Clients may sign for any region
 	Domain string // host name of the gateway; if it is set, the host name BUCKET.DOMAIN selects a bucket
 	Host   string // another host name of the gateway; names below it select no bucket
@@ -237,6 +239,7 @@ func (e *Endpoint) openStore() error {
 	s, err := objects.Open(e.shutdownCtx, objects.Config{
 		Backend: e.config.Backend, Keys: keys, Dir: e.config.StateDir, Log: e.log, Rebuild: rebuild,
 		Epoch: e.config.Epoch, EpochInterval: e.epochInterval,
+		CacheDir: objects.CachePath(e.config.StateDir), CacheSize: e.config.CacheSize,
 	})
 	e.openErr.Store(&err)
 	if err != nil {

@@ -35,8 +35,9 @@ type request struct {
 	response       *responseRecorder
 	deletions      *bulkDeletion // nil except for DeleteObjects
 
-	public    bool // the request has no signature, but anyone may read its object
-	fromIndex bool // the index has answered, although the operation usually needs the backend
+	public      bool // the request has no signature, but anyone may read its object
+	cacheResult cacheResult
+	fromIndex   bool // the index or the cache has answered, although the operation usually needs the backend
 }
 
 // responseRecorder is a ResponseWriter that records the status and size of the response, for logging and to tell

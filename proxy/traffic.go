@@ -30,6 +30,8 @@ type TrafficHour struct {
 	Failed         int64 // of those, through no fault of the client
 	Refused        int64 // for lack of a valid signature or of a right
 	Received, Sent int64 // bytes of the bodies
+
+	CacheHits, CacheMisses int64 // downloads; both are 0 without a cache
 }
 
 // trafficCounter collects the [Traffic] in memory.
@@ -87,6 +89,12 @@ func (c *trafficCounter) count(rq *request, bucket string, failure *s3.Error) {
 	h.Sent += rq.response.sent
 	if failure != nil && isOutage(failure) {
 		h.Failed++
+	}
+	switch rq.cacheResult {
+	case cacheHit:
+		h.CacheHits++
+	case cacheMiss:
+		h.CacheMisses++
 	}
 }
 

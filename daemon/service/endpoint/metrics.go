@@ -11,6 +11,9 @@ var (
 		[]string{"state"}, nil)
 	expiryMetric = prometheus.NewDesc("certificate_expiry_timestamp_seconds",
 		"When the S3 gateway's certificate, or one in its chain, expires.", nil, nil)
+	cacheMetric      = prometheus.NewDesc("cache_bytes", "Space that the S3 gateway's cache uses.", nil, nil)
+	cacheLimitMetric = prometheus.NewDesc("cache_limit_bytes",
+		"Space that the cache may use, which is less than its setting on a crowded disk.", nil, nil)
 )
 
 // collector exports the state of the gateway. It exports nothing while the gateway is off, which tells alert rules whether
@@ -21,6 +24,8 @@ type collector struct{ runner *Runner }
 func (collector) Describe(ch chan<- *prometheus.Desc) {
 	ch <- stateMetric
 	ch <- expiryMetric
+	ch <- cacheMetric
+	ch <- cacheLimitMetric
 }
 
 // Collect implements [prometheus.Collector].
@@ -39,5 +44,10 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	}
 	if cert := health.Certificate; cert != nil {
 		ch <- prometheus.MustNewConstMetric(expiryMetric, prometheus.GaugeValue, float64(cert.Expires.Unix()))
+	}
+	if e, err := c.runner.current(); err == nil {
+		used, limit := e.CacheSize()
+		ch <- prometheus.MustNewConstMetric(cacheMetric, prometheus.GaugeValue, float64(used))
+		ch <- prometheus.MustNewConstMetric(cacheLimitMetric, prometheus.GaugeValue, float64(limit))
 	}
 }
