@@ -119,10 +119,20 @@ func (s *site) setGateway(state string) {
 		traffic.Hours = append(traffic.Hours, daemon.TrafficHour{Start: start, Requests: n, Received: 80e3 * n, Sent: 240e3 * n})
 	}
 	traffic.Hours[11].Failed = 9
+	traffic.Hours[11].CacheHits, traffic.Hours[12].CacheMisses = 879, 121
 
 	s.fakeService.mu.Lock()
 	defer s.fakeService.mu.Unlock()
 	s.status, s.traffic = st, traffic
+}
+
+func TestBucketsPageShowsHitRate(t *testing.T) {
+	s := emptySite(t)
+	s.configureGateway()
+	s.setGateway("working")
+	if _, page := s.get(t, s.client(t), "/buckets"); !strings.Contains(page, "Read from cache</dt><dd>87%") {
+		t.Errorf("the hit rate is missing from\n%s", page)
+	}
 }
 
 // The Buckets page and its entry on the overview are green only while clients can read and write.

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"fmt"
 	"math"
 
 	"coffer/daemon"
@@ -20,8 +21,21 @@ func (v trafficView) Total() (sum daemon.TrafficHour) {
 		sum.Failed += h.Failed
 		sum.Received += h.Received
 		sum.Sent += h.Sent
+		sum.CacheHits += h.CacheHits
+		sum.CacheMisses += h.CacheMisses
 	}
 	return sum
+}
+
+// HitRate returns the share of the downloads that the cache has answered, such as "87%", or "" if none could use it. It rounds
+// down, so that 100% means all.
+func (v trafficView) HitRate() string {
+	total := v.Total()
+	downloads := total.CacheHits + total.CacheMisses
+	if downloads == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%d%%", 100*total.CacheHits/downloads)
 }
 
 // Scale returns the number of requests at the top of the chart, which is the busiest hour rounded up to one digit.

@@ -39,6 +39,7 @@ spec:
             # A new bucket is set up at the first start. A mounted folder needs a step of its own; see the guide.
             - {name: COFFER_TARGETS, value: "https://s3.example.org/backups"}
             - {name: COFFER_BUCKET, value: photos}
+            - {name: COFFER_CACHE_SIZE, value: 2GiB} # part of the volume "state"
             - {name: COFFER_METRICS, value: "0.0.0.0:9422"}
             - {name: COFFER_PAPER_KEY_FILE, value: /secrets/paper-key}
             - {name: COFFER_SECRET_KEY_FILE, value: /secrets/secret-key}
