@@ -93,7 +93,8 @@ func TestBoto3(t *testing.T) {
 
 const boto3Script = `
 import boto3, botocore.config, io, os, urllib.request, urllib3, ssl
-s3 = boto3.client('s3')
+endpoint = os.environ['AWS_ENDPOINT_URL']  # Debian's boto3 does not read this variable
+s3 = boto3.client('s3', endpoint_url=endpoint)
 s3.create_bucket(Bucket='boto')
 data = os.urandom(12 << 20)
 s3.put_object(Bucket='boto', Key='a/b c', Body=b'small', Metadata={'k': 'v'})
@@ -111,7 +112,7 @@ for alg in ('CRC32', 'CRC32C', 'SHA1', 'SHA256', 'CRC64NVME'):
     assert s3.get_object(Bucket='boto', Key=alg, ChecksumMode='ENABLED')['Body'].read() == data[:100000]
 s3.copy({'Bucket': 'boto', 'Key': 'large'}, 'boto', 'copy')
 assert s3.get_object(Bucket='boto', Key='copy', Range='bytes=5-9')['Body'].read() == data[5:10]
-url = boto3.client('s3', config=botocore.config.Config(signature_version='s3v4')).generate_presigned_url('get_object', Params={'Bucket': 'boto', 'Key': 'a/b c'})
+url = boto3.client('s3', endpoint_url=endpoint, config=botocore.config.Config(signature_version='s3v4')).generate_presigned_url('get_object', Params={'Bucket': 'boto', 'Key': 'a/b c'})
 context = ssl.create_default_context(cafile=os.environ.get('AWS_CA_BUNDLE')) if url.startswith('https') else None
 assert urllib.request.urlopen(url, context=context).read() == b'small'
 def send(method, url, body=None, **headers):

@@ -35,6 +35,12 @@ func (s *shell) wantSameContent(file, original string, off, n int) {
 	}
 }
 
+// aws runs the AWS CLI against g. It names the address, because Debian's version does not read AWS_ENDPOINT_URL.
+func (s *shell) aws(g *testEndpoint, args ...string) string {
+	s.t.Helper()
+	return s.run("aws", append([]string{"--endpoint-url", g.url}, args...)...)
+}
+
 // forEachBackend runs a test over a folder and over MinIO.
 func forEachBackend(t *testing.T, f func(t *testing.T, g *testEndpoint)) {
 	t.Parallel()
@@ -62,33 +68,33 @@ func TestAWS(t *testing.T) {
 		s := newShell(t, g)
 		tree := filepath.Join(s.dir, "tree")
 		makeTree(t, tree)
-		s.run("aws", "s3", "mb", "s3://first")
-		s.run("aws", "s3", "sync", "tree", "s3://first/t")
-		if out := s.run("aws", "s3", "sync", "tree", "s3://first/t"); strings.Contains(out, "upload:") {
+		s.aws(g, "s3", "mb", "s3://first")
+		s.aws(g, "s3", "sync", "tree", "s3://first/t")
+		if out := s.aws(g, "s3", "sync", "tree", "s3://first/t"); strings.Contains(out, "upload:") {
 			t.Errorf("the second sync transferred:\n%s", out)
 		}
-		list := s.run("aws", "s3", "ls", "--recursive", "s3://first/")
+		list := s.aws(g, "s3", "ls", "--recursive", "s3://first/")
 		for name, size := range treeSizes {
 			if !strings.Contains(list, fmt.Sprintf(" %d t/%s\n", size, name)) {
 				t.Errorf("%s of %d bytes is not listed:\n%s", name, size, list)
 			}
 		}
-		s.run("aws", "s3", "cp", "--recursive", "s3://first/t", "s3://first/copy")
-		s.run("aws", "s3", "mv", "s3://first/copy/one", "s3://first/copy/two")
-		s.run("aws", "s3", "mv", "s3://first/copy/two", "s3://first/copy/one")
-		s.run("aws", "s3", "sync", "s3://first/copy", "back")
+		s.aws(g, "s3", "cp", "--recursive", "s3://first/t", "s3://first/copy")
+		s.aws(g, "s3", "mv", "s3://first/copy/one", "s3://first/copy/two")
+		s.aws(g, "s3", "mv", "s3://first/copy/two", "s3://first/copy/one")
+		s.aws(g, "s3", "sync", "s3://first/copy", "back")
 		if got, want := digest(t, filepath.Join(s.dir, "back")), digest(t, tree); got != want {
 			t.Errorf("got\n%s\nwant\n%s", got, want)
 		}
-		s.run("aws", "s3api", "get-object", "--bucket", "first", "--key", "t/dir/parts.bin", "--range", "bytes=8388600-8388620", "range")
+		s.aws(g, "s3api", "get-object", "--bucket", "first", "--key", "t/dir/parts.bin", "--range", "bytes=8388600-8388620", "range")
 		s.wantSameContent("range", filepath.Join(tree, "dir/parts.bin"), 8388600, 21)
-		link := strings.TrimSpace(s.run("aws", "s3", "presign", "s3://first/t/one"))
+		link := strings.TrimSpace(s.aws(g, "s3", "presign", "s3://first/t/one"))
 		if a := newRawClient(t, g).unsigned("GET", strings.TrimPrefix(link, g.url), ""); a.status != 200 {
 			t.Errorf("%s: %d %s", link, a.status, a.body)
 		}
-		s.run("aws", "s3", "rm", "--recursive", "s3://first/")
-		s.run("aws", "s3", "rb", "s3://first")
-		if out := s.run("aws", "s3", "ls"); strings.Contains(out, "first") {
+		s.aws(g, "s3", "rm", "--recursive", "s3://first/")
+		s.aws(g, "s3", "rb", "s3://first")
+		if out := s.aws(g, "s3", "ls"); strings.Contains(out, "first") {
 			t.Errorf("the bucket is still there:\n%s", out)
 		}
 	})
@@ -251,7 +257,7 @@ func TestS3fs(t *testing.T) {
 	t.Parallel()
 	g := startEndpoint(t)
 	s := newShell(t, g)
-	s.run("aws", "s3", "mb", "s3://mount")
+	s.aws(g, "s3", "mb", "s3://mount")
 	password := filepath.Join(s.dir, "passwd")
 	if err := os.WriteFile(password, []byte(testAccess+":"+testSecret), 0o600); err != nil {
 		t.Fatal(err)
