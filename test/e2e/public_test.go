@@ -71,7 +71,7 @@ func TestBrowserReadsPublicObjects(t *testing.T) {
 	ben := newMachine(t)
 	ben.Must("coffer", "recover", "--yes", "--no-files", "--target", target, "--paper-key", anna.Path("key"))
 	must(t, config.SetS3Listen(ben.Path("coffer.toml"), testuser.FreeAddress(t)))
-	ben.Start("cofferd")
 	ben.Must("coffer", "s3", "on", "--yes")
-	check(ben.s3Client())
+	_, s3 = ben.serveS3("site")
+	check(s3)
 }
