@@ -24,8 +24,8 @@ func (c *cli) keyCommand() *cobra.Command {
 	var show bool
 	printCommand := &cobra.Command{
 		Use: "print", Short: "Print the recovery sheet",
-		Long: `Print the recovery sheet or copy it by hand. It has one page for your key and one for your card,
-and you are offered whichever page is out of date. Keep the key page safe, because anyone who
+		Long: `Print the recovery sheet with your key, or the card for your password, or copy them by hand.
+You are offered whichever is out of date. Keep the recovery sheet safe, because anyone who
 has it can read all your backups.
 
 The flags output only the key. To get the card without prompts, use "coffer password --card".`,

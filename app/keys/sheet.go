@@ -34,8 +34,10 @@ var (
 // choiceNotNow leaves a stale page as it is.
 var choiceNotNow = ask.Choice{Value: "later", Name: "Not now", Rare: true}
 
-// sheetPage contains the screens of one page of the recovery sheet.
+// sheetPage contains the screens for the recovery sheet or the card.
 type sheetPage struct {
+	noun    string // "sheet" or "card"
+	heading string // at the top of the paper
 	content sheet.Page
 	text    sheet.Text
 	pdf     func() ([]byte, error)
@@ -54,7 +56,7 @@ func (p sheetPage) unprintableNote() string {
 	if len(words) == 0 {
 		return ""
 	}
-	return "The sheet has gaps for words that it cannot print. Write them in by hand: " + strings.Join(words, ", ")
+	return "The " + p.noun + " has gaps for words that it cannot print. Write them in by hand: " + strings.Join(words, ", ")
 }
 
 // issuePage asks the owner to print or hand-copy a page of the recovery sheet, and to verify the copy by typing from
@@ -115,26 +117,26 @@ func printPage(ctx context.Context, s *op.Session, page sheetPage) error {
 
 	const text = "Afterwards, type two things from the paper to confirm that it is readable."
 	_, err = s.Ask(ctx, ask.Question{
-		Title:        "Print the sheet",
+		Title:        "Print the " + page.noun,
 		Text:         strings.TrimSpace(text + "\n" + page.unprintableNote()),
-		Papers:       []ask.Paper{{Name: "coffer recovery sheet", PDF: pdf}},
+		Papers:       []ask.Paper{{Name: page.heading, PDF: pdf}},
 		MayHoldPaper: page.mayHold,
-		Fields:       []ask.Field{page.printCheck, checksumField(page.content)},
-		Button:       "Check my sheet",
+		Fields:       []ask.Field{page.printCheck, checksumField(page)},
+		Button:       "Check my " + page.noun,
 	})
 	return err
 }
 
 // checksumField returns the input field for a page's six-digit checksum.
-func checksumField(content sheet.Page) ask.Field {
-	want := content.Number()
+func checksumField(page sheetPage) ask.Field {
+	want := page.content.Number()
 	check := func(typed string) error {
 		typed = strings.NewReplacer(" ", "", "-", "").Replace(typed)
 		switch {
 		case len(typed) != len(want) || strings.Trim(typed, "0123456789") != "":
-			return errhint.With(errors.New("the number has six digits"), "It is in the last line of the sheet.")
+			return errhint.With(errors.New("the number has six digits"), "It is in the last line of the "+page.noun+".")
 		case typed != want:
-			err := errors.New("this is an older sheet. Print the new one")
+			err := fmt.Errorf("this is an older %s. Print the new one", page.noun)
 			return errhint.With(err, "If you have just printed it, compare the number again.")
 		}
 		return nil
@@ -143,8 +145,8 @@ func checksumField(content sheet.Page) ask.Field {
 }
 
 // handwritingInstructions returns the instructions for what to write on a handwritten page besides the secret.
-func handwritingInstructions(words sheet.Text) string {
-	lines := []string{`Above them, write "coffer recovery sheet". Do not take a photo.`}
+func handwritingInstructions(heading string, words sheet.Text) string {
+	lines := []string{fmt.Sprintf("Above them, write %q. Do not take a photo.", heading)}
 	lines = append(lines, "Below them, write where your backups are:")
 	for _, target := range words.Targets {
 		lines = append(lines, human.Line(target.Text))
@@ -163,6 +165,8 @@ func newKeyPage(settings *config.Settings, key seal.Key) sheetPage {
 	content := sheet.KeyPage(key, settings.Targets)
 	words := content.Text(settings)
 	page := sheetPage{
+		noun:       "sheet",
+		heading:    sheet.KeyTitle,
 		content:    content,
 		text:       words,
 		pdf:        func() ([]byte, error) { return words.KeyPDF(key) },
@@ -172,7 +176,7 @@ func newKeyPage(settings *config.Settings, key seal.Key) sheetPage {
 		printCheck: lineField(typedLine, key),
 		write: ask.Question{
 			Title:  "Write these four lines on paper",
-			Text:   handwritingInstructions(words),
+			Text:   handwritingInstructions(sheet.KeyTitle, words),
 			Button: "I have written them",
 		},
 		check: ask.Question{
@@ -219,6 +223,8 @@ func newCardPage(m *machine.Machine, card client.Card) sheetPage {
 	code := codeField(card)
 
 	page := sheetPage{
+		noun:    "card",
+		heading: sheet.CardTitle,
 		content: content,
 		text:    words,
 		pdf:     func() ([]byte, error) { return words.CardPDF(card.Code.String()) },
@@ -229,7 +235,7 @@ func newCardPage(m *machine.Machine, card client.Card) sheetPage {
 		printCheck: code,
 		write: ask.Question{
 			Title:  "Write these lines on paper",
-			Text:   handwritingInstructions(words),
+			Text:   handwritingInstructions(sheet.CardTitle, words),
 			Secret: []ask.Line{{Label: "Code", Text: card.Code.String()}},
 			Button: "I have written them",
 		},
@@ -262,7 +268,7 @@ func codeField(card client.Card) ask.Field {
 			return errhint.With(err, "Compare it with the paper.")
 		}
 		if code != card.Code {
-			return errhint.With(errors.New("this code belongs to another card"), "Use the new sheet.")
+			return errhint.With(errors.New("this code belongs to another card"), "Use the new card.")
 		}
 		return nil
 	}
@@ -284,9 +290,9 @@ func issueKeyPage(
 	return "", sheet.RecordKey(settings.StateDir, page.content)
 }
 
-// stalePageText returns the sentence that tells the user why their recovery sheet must be reprinted.
-func stalePageText(reason sheet.Reason) string {
-	return fmt.Sprintf("You need a new recovery sheet, because %s.", reason)
+// stalePageText returns the sentence that tells the user why their recovery sheet or card must be reprinted.
+func stalePageText(page string, reason sheet.Reason) string {
+	return fmt.Sprintf("You need a new %s, because %s.", page, reason)
 }
 
 // renewKeyPage has the user put the current backup key on paper, and registers that copy as an unlock method. A
@@ -298,7 +304,7 @@ func renewKeyPage(
 	page := newKeyPage(m.Settings, m.Ring.Key())
 	switch {
 	case reason != "":
-		page.why = stalePageText(reason)
+		page.why = stalePageText("recovery sheet", reason)
 	// The owner also has a card and password, so this page is not the only unlock method.
 	case sheet.CurrentPages(m).Card.ID != "":
 		page.why = "This sheet opens your backups without your password. Keep it in a safe place."
@@ -332,7 +338,7 @@ func AddPaperMethod(m *machine.Machine) error {
 	return m.Ring.Add(PaperMethod())
 }
 
-// issueCardPage asks the owner to print or hand-copy the card page of the recovery sheet. A non-empty reason says why
+// issueCardPage asks the owner to print or hand-copy the card. A non-empty reason says why
 // the old page is out of date.
 //
 // It returns "" once the page is verified and recorded. The variadic arguments are extra menu choices. If the owner
@@ -342,7 +348,7 @@ func issueCardPage(
 ) (chosen string, err error) {
 	page := newCardPage(m, card)
 	if reason != "" && reason != sheet.NewCard {
-		page.why = stalePageText(reason) + " " + page.why
+		page.why = stalePageText("card", reason) + " " + page.why
 	}
 
 	chosen, err = issuePage(ctx, s, page, other)
@@ -354,7 +360,7 @@ func issueCardPage(
 		return "", err
 	}
 
-	s.Tell(ask.Done, "Your card is ready.", advice.Say(sheet.CardAdvice))
+	s.Tell(ask.Done, "Your card is ready.", advice.Say(sheet.CardAdvice).Say(sheet.KeepSheetAdvice))
 	return "", nil
 }
 
@@ -369,7 +375,7 @@ func renewCardPage(
 	return issueCardPage(ctx, s, m, card, reason, other...)
 }
 
-// Menu choices for the two pages of the recovery sheet.
+// Menu choices for the card and the recovery sheet.
 var (
 	choiceCard = ask.Choice{Value: "card", Name: "My card", Detail: "It works only with your password", Icon: "card"}
 	choiceKey  = ask.Choice{
@@ -417,7 +423,7 @@ func PrintSheet(ctx context.Context, s *op.Session, m *machine.Machine) error {
 
 // choosePage asks which page of the recovery sheet to reprint, and reprints it.
 func choosePage(ctx context.Context, s *op.Session, m *machine.Machine) error {
-	chosen, err := s.Pick(ctx, "What do you want to print?", "Your recovery sheet is up to date.",
+	chosen, err := s.Pick(ctx, "What do you want to print?", "Everything that you have printed is up to date.",
 		choiceCard, choiceKey)
 	if err != nil {
 		return err
@@ -483,7 +489,7 @@ func completeSheet(ctx context.Context, s *op.Session, m *machine.Machine, made 
 	}
 
 	if err != nil {
-		s.Tell(ask.Warning, "Your recovery sheet is not complete.",
+		s.Tell(ask.Warning, "Your recovery sheet or card is not printed yet.",
 			advice.Do("Print it", action.PrintSheet))
 	}
 	return err

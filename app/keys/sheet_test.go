@@ -238,7 +238,7 @@ func TestPrintKeyOrCard(t *testing.T) {
 	old := paper.Last
 
 	renews := clitest.Script{"Make a new card": clitest.Click("Yes"), "": paper.Respond}
-	renews["Print the sheet"] = clitest.InSequence(old.Respond, clitest.CancelFlow)
+	renews["Print the card"] = clitest.InSequence(old.Respond, clitest.CancelFlow)
 	run := p.Flow(renews, "page", "password new card").WantStatus(t, cli.ExitInterrupted)
 	last := run.Screens[len(run.Screens)-1]
 	run.WantNoSecrets(t, clitest.ReadPage(last.Papers[0].PDF).After("Code"))

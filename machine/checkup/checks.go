@@ -58,7 +58,7 @@ var checks = []check{
 		timing: problem.Timing{After: keyGrace}},
 	{anonymized: "someone has used up the ten tries for your password", run: nonBlocking(lockout),
 		timing: problem.Timing{Urgent: true}},
-	{anonymized: "you need a new recovery sheet", run: nonBlocking(sheet.Problems)},
+	{anonymized: "you need a new recovery sheet or card", run: nonBlocking(sheet.Problems)},
 	{anonymized: "a share is not backed up", run: nonBlocking(coverage.CheckShares)},
 	{anonymized: "some files are not backed up", run: nonBlocking(omissions)},
 	{anonymized: "commands need your approval", run: nonBlocking(Unapproved)},

@@ -14,7 +14,13 @@ import (
 	"coffer/seal"
 )
 
-// Text is the text on a page of the recovery sheet, next to the key or the card's code.
+// The titles of the pages. They differ, because an owner who replaces one must not discard the other.
+const (
+	KeyTitle  = "coffer recovery sheet"
+	CardTitle = "coffer password card"
+)
+
+// Text is the text on the recovery sheet or the card, next to the key or the card's code.
 type Text struct {
 	Host     string // the machine that printed it
 	Date     time.Time
@@ -60,7 +66,7 @@ func (t Text) KeyPDF(key seal.Key) ([]byte, error) {
 		return nil, fmt.Errorf("drawing the QR code: %w", err)
 	}
 
-	return t.pdf(func(p sheetWriter) {
+	return t.pdf(KeyTitle, func(p sheetWriter) {
 		p.head("Your key")
 		p.key(key, code)
 		p.text("Keep this page in a safe place, away from the computer. Anyone who has it can read all your backups. " +
@@ -78,10 +84,13 @@ func (t Text) KeyPDF(key seal.Key) ([]byte, error) {
 const CardAdvice = "Keep it with your passport or in a password manager, but never at the provider that stores your backups. " +
 	"Anyone who finds it gets ten guesses at your password, and can use them up."
 
+// KeepSheetAdvice goes with every new card.
+const KeepSheetAdvice = "A new card replaces only older cards. If you have a recovery sheet with your key, keep it: it stays valid."
+
 // CardPDF renders the printed page for password recovery. It shows the secret code and the addresses of the key
 // recovery servers.
 func (t Text) CardPDF(code string) ([]byte, error) {
-	return t.pdf(func(p sheetWriter) {
+	return t.pdf(CardTitle, func(p sheetWriter) {
 		p.head("Your card")
 		p.secret("Code", code)
 		p.Ln(1)
@@ -93,6 +102,7 @@ func (t Text) CardPDF(code string) ([]byte, error) {
 			p.text("Type all addresses, because a server may be off.")
 		}
 		p.text("You need this card together with your password, which you should not write on it. " + CardAdvice)
+		p.text(KeepSheetAdvice)
 
 		t.drawTargets(p)
 		t.drawSteps(p, "Then choose “A card and a password”.")
@@ -122,23 +132,22 @@ const (
 
 // pdf renders a document whose content is drawn by the body function, in the largest font size that fits on one page.
 // If even the smallest size does not fit, the text continues on further pages.
-func (t Text) pdf(body func(sheetWriter)) ([]byte, error) {
-	p := t.draw(body, maxFontSize)
+func (t Text) pdf(title string, body func(sheetWriter)) ([]byte, error) {
+	p := t.draw(title, body, maxFontSize)
 	for p.PageNo() > 1 && p.size > minFontSize {
-		p = t.draw(body, p.size-0.5)
+		p = t.draw(title, body, p.size-0.5)
 	}
 
 	var b bytes.Buffer
 	if err := p.Output(&b); err != nil {
-		return nil, fmt.Errorf("drawing the recovery sheet: %w", err)
+		return nil, fmt.Errorf("drawing the %s: %w", title, err)
 	}
 	return b.Bytes(), nil
 }
 
 // draw lays out a page with the given font size, in points: the title, the content drawn by the body function, and
 // the page's checksum at the bottom.
-func (t Text) draw(body func(sheetWriter), size float64) sheetWriter {
-	const title = "coffer recovery sheet"
+func (t Text) draw(title string, body func(sheetWriter), size float64) sheetWriter {
 	p := sheetWriter{Fpdf: newPage(title, t.Date), size: size}
 	p.SetY(15)
 	p.write(sheetFont, "B", 24, 0, title)

@@ -83,6 +83,9 @@ func TestCardPage(t *testing.T) {
 	s := typicalSheet()
 	s.Download = "https://example.org/coffer"
 	pdf, err := s.CardPDF(testCode)
+	if _, text := readPDF(t, pdf, err); !strings.HasPrefix(strings.TrimSpace(text), CardTitle) || !strings.Contains(text, "stays valid") {
+		t.Errorf("the card could be taken for a new recovery sheet:\n%s", text)
+	}
 	_, text := readPDF(t, pdf, err)
 
 	hasAll(t, text, testCode, "Anna's server anna.example.org", "Ben's server 203.0.113.7:7443", "Server cleo.example.org",

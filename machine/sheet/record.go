@@ -1,7 +1,6 @@
 package sheet
 
 import (
-	"cmp"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -136,9 +135,9 @@ func Problems(m *machine.Machine) problem.List {
 	r := Stale(printed, CurrentPages(m))
 
 	// The page of the key comes first, unless the card itself is missing on paper.
-	reason := cmp.Or(r.Key, r.Card)
-	if r.Card == NewCard {
-		reason = NewCard
+	page, reason := "recovery sheet", r.Key
+	if r.Card == NewCard || (r.Key == "" && r.Card != "") {
+		page, reason = "card", r.Card
 		p.Hint = advice.Say("The card is a code that you need together with your password.").
 			Do("Print or save your card", action.PrintSheet)
 	}
@@ -146,7 +145,7 @@ func Problems(m *machine.Machine) problem.List {
 		return nil
 	}
 
-	p.Text = human.Sentence("print a new recovery sheet, because " + string(reason))
+	p.Text = human.Sentence("print a new " + page + ", because " + string(reason))
 	if !r.Missing {
 		p.ID = "old sheet"
 		p.Severity = problem.Warning

@@ -1,6 +1,6 @@
-// Package sheet renders the recovery sheet and the heirs' sheets, and detects when the recovery sheet is out of date.
+// Package sheet renders the recovery sheet, the card and the heirs' sheets, and detects when the first two are out of date.
 //
-// The recovery sheet has one page for the key and one for the card. Once the owner confirms having a page, a
+// The recovery sheet has the key, and the card goes with the password. Each is a page. Once the owner confirms having a page, a
 // description of it is recorded in the state directory, and [Stale] compares that with what would be printed now.
 package sheet
 
@@ -35,13 +35,13 @@ type Current struct {
 	CardOnDisk bool // all targets are disks with the card, so that any backup and the password are enough
 }
 
-// Reason completes the sentence "Print a new recovery sheet, because". It is empty if the page is up to date.
+// Reason completes the sentence "Print a new recovery sheet (or card), because". It is empty if the page is up to date.
 type Reason string
 
 // The reasons for a new page, the most urgent first.
 const (
 	NewKey         Reason = "it must show your current key"
-	NewCard        Reason = "your password needs your current card"
+	NewCard        Reason = "your password needs the current one"
 	Moved          Reason = "your backups have moved"
 	NoRemoteTarget Reason = "it must list your online storage"
 	FewFriends     Reason = "it lists too few of your friends"

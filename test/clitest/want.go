@@ -117,7 +117,7 @@ func sheetStatusIn(t *testing.T, output string) string {
 	testfiles.Must(t, json.NewDecoder(strings.NewReader(output)).Decode(&s))
 	for _, p := range s.Problems {
 		if p.Kind == problem.Sheet {
-			reason := strings.TrimPrefix(p.Text, "Print a new recovery sheet, because ")
+			_, reason, _ := strings.Cut(p.Text, ", because ")
 			return p.Severity.String() + ": " + strings.TrimSuffix(reason, ".")
 		}
 	}
