@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/minio/minio-go/v7/pkg/s3utils"
@@ -32,10 +33,22 @@ func (m *Machine) CreateBucket(ctx context.Context, name string) (created bool, 
 
 // CheckBucketName returns an error unless name is valid for a new bucket.
 func CheckBucketName(name string) error {
-	if s3utils.CheckValidBucketNameStrict(name) != nil {
-		return fmt.Errorf(`%q is not a valid bucket name: use 3 to 63 lower-case letters, digits, "-" and "."`, name)
+	if s3utils.CheckValidBucketNameStrict(name) == nil {
+		return nil
 	}
-	return nil
+
+	var rule string
+	switch {
+	case len(name) < 3 || len(name) > 63 || strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789.-") != "":
+		rule = `use 3 to 63 lower-case letters, digits, "-" and "."`
+	case strings.Trim(name, ".-") != name:
+		rule = "begin and end it with a letter or a digit"
+	case strings.Trim(name, "0123456789.") == "" && !strings.Contains(name, ".."):
+		rule = "it must not look like an IP address"
+	default:
+		rule = `a "." needs a letter or a digit on both sides`
+	}
+	return fmt.Errorf("%q is not a valid bucket name: %s", name, rule)
 }
 
 // saveBucket is [Target.save] for a bucket.
