@@ -34,6 +34,22 @@ var ErrBucketOption = errors.New("this restore is not possible for a bucket")
 // bucketsDir is the directory in which the backups show buckets by default.
 const bucketsDir = "/s3/"
 
+// InBucket reports whether a path with slashes stands for a bucket or its objects, rather than for files on this machine.
+func InBucket(path string) bool {
+	return strings.HasPrefix(path, bucketsDir) && !disk.Exists(bucketsDir)
+}
+
+// ReadablePath returns a path with slashes for display, with the names of objects as their bucket has them.
+func ReadablePath(path string) string {
+	if strings.Contains(path, "%") && InBucket(path) {
+		return ReadableObject(path)
+	}
+	return path
+}
+
+// ReadableObject is like [ReadablePath], for a part of a path that is known to be in a bucket.
+func ReadableObject(name string) string { return bucket.Readable(name) }
+
 // BucketResult is the part of a [RestoreResult] that only a restore into a bucket has.
 type BucketResult struct {
 	Created  int64 `json:"created"` // objects that were missing or lost

@@ -99,8 +99,15 @@ func Open(ctx context.Context, m *machine.Machine, q Query) (*Catalog, error) {
 		targets = []*machine.Target{t}
 	}
 
-	// Unless the user asked for a specific snapshot, remove those that an attacker may have forged.
 	found, errs := listAll(ctx, targets, q)
+	return assemble(ctx, m, q, start, targets, found, errs)
+}
+
+// assemble makes a catalog from the listing or the error of each target. It may remove snapshots from the listings.
+func assemble(
+	ctx context.Context, m *machine.Machine, q Query, start time.Time, targets []*machine.Target, found []*Listing, errs []error,
+) (*Catalog, error) {
+	// Unless the user asked for a specific snapshot, remove those that an attacker may have forged.
 	var untrusted []*snapshot.Snapshot
 	if q.UntilID == "" {
 		listings := slices.DeleteFunc(slices.Clone(found), func(l *Listing) bool { return l == nil })

@@ -28,6 +28,7 @@ type Listing struct {
 	Snapshots []*snapshot.Snapshot  // oldest first
 	Err       error                 // if not nil, backups are missing or damaged, perhaps the newest one
 	Offline   bool                  // the target is offline; names, sizes and times come from this machine's cache
+	Pending   bool                  // with Offline: a [Loader] is still waiting for the target, which may only be slow
 
 	// These fields are set once a machine is selected.
 	Host   string   // the name of the machine

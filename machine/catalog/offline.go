@@ -17,8 +17,7 @@ import (
 // targets[i], it stores the listing in found[i] and clears errs[i].
 func fillFromCache(ctx context.Context, targets []*machine.Target, q Query, found []*Listing, errs []error) {
 	for i, t := range targets {
-		unlisted := errors.Is(errs[i], upstream.ErrUnavailable) || errors.Is(errs[i], context.DeadlineExceeded)
-		if found[i] != nil || !unlisted {
+		if found[i] != nil || !isUnreachable(errs[i]) {
 			continue
 		}
 
@@ -30,6 +29,11 @@ func fillFromCache(ctx context.Context, targets []*machine.Target, q Query, foun
 			found[i], errs[i] = l, nil
 		}
 	}
+}
+
+// isUnreachable reports whether err means that a target did not respond.
+func isUnreachable(err error) bool {
+	return errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded)
 }
 
 // offlineError returns the error of the unreachable target that has the snapshot q.UntilID according to the local cache, or

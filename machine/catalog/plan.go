@@ -88,6 +88,9 @@ func (cat *Catalog) Repository(s *snapshot.Snapshot) *machine.Repository {
 	return cat.listingOf(s).Repo(s)
 }
 
+// ListingOf returns the listing that has the backup b, which must come from cat.
+func (cat *Catalog) ListingOf(b choose.Backup) *Listing { return cat.listingOf(b.Snapshot) }
+
 // Current returns each source's current snapshot as of the given time (zero means now), newest first. This is normally
 // the latest complete snapshot. If an unfinished backup builds on it, that backup is returned instead.
 func (cat *Catalog) Current(until time.Time) []choose.Backup {

@@ -44,6 +44,12 @@ func unescape(name string) (segment string, ok bool) {
 	return segment, err == nil && segment != ""
 }
 
+// Readable returns a path in a backup with "%" and a trailing "=" as the object key has them. The other escapes stay,
+// because what they stand for is no valid file name.
+func Readable(path string) string { return readable.Replace(path) }
+
+var readable = strings.NewReplacer("%25", "%", "%3d", "=")
+
 // keyOf returns the key of an object from the path of its file in the backup, which has a leading slash.
 func keyOf(path string) (key string, ok bool) {
 	segments := strings.Split(strings.TrimPrefix(path, "/"), "/")
