@@ -104,5 +104,8 @@ func (d *Daemon) Activity() []Event {
 // since the event may have caused or resolved one.
 func (d *Daemon) Publish(e Event) {
 	d.events.publish(e)
-	d.recheck.send()
+	d.CheckProblems()
 }
+
+// CheckProblems makes the daemon look for new and resolved problems now, instead of within a minute.
+func (d *Daemon) CheckProblems() { d.recheck.send() }

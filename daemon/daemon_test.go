@@ -978,7 +978,7 @@ func TestFirstFailure(t *testing.T) {
 			b.home.set(func() { b.home.failure = errors.New("the folder is gone") })
 		}, testFolder("docs"))
 		advance(20 * time.Minute)
-		if h := b.Status().Headline; h.State != "waiting" || h.Hint.String() != "The last one failed: the folder is gone" {
+		if h := b.Status().Headline; h.State != "waiting" || h.Text != "Your latest changes are not backed up" || h.Hint.String() != "The last backup failed: the folder is gone." {
 			t.Errorf("got %+v", h)
 		}
 	})
@@ -1000,7 +1000,7 @@ func TestPause(t *testing.T) {
 		b.change("/docs/a") // 201
 		advance(time.Hour)
 		wantRuns(t, b.home, start, 0, 200)
-		wantHeadline(t, b, "paused", "Paused until "+start.Add(7300*time.Second).Local().Format("15:04")+".")
+		wantHeadline(t, b, "paused", "Paused until "+start.Add(7300*time.Second).Local().Format("15:04")+", your latest changes are not backed up.")
 		advance(time.Hour)
 		wantRuns(t, b.home, start, 0, 200, 7300)
 		b.Pause(0)

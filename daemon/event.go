@@ -22,9 +22,9 @@ const (
 	Saved         Kind = "saved"        // a backup is complete at the target
 	Failed        Kind = "failed"       // a backup failed; the next attempt is at Until
 	Stopped       Kind = "stopped"      // a backup was stopped: Error says why
-	Restored      Kind = "restored"     // files were restored; Result is a text about it
+	Restored      Kind = "restored"     // a restore has ended; Result is a text about it, and Error says what went wrong
 	Alerted       Kind = "alert"        // the web UI showed a secret or changed a target; see Result and Hint
-	PluggedIn     Kind = "plugged-in"   // Target is available again; if it is a folder, Result is a text about it
+	PluggedIn     Kind = "plugged-in"   // Target is available again; unless it is a disk, Result is a text about it
 	Unplugged     Kind = "unplugged"    // Target is not available; Result as for PluggedIn
 	Paused        Kind = "paused"       // backups are paused until Until; zero: until resumed
 	Resumed       Kind = "resumed"      // the pause has ended

@@ -71,7 +71,7 @@ func jitter(d time.Duration, divisor int64) time.Duration {
 // truncateError returns the message of err, truncated because servers can send very long ones.
 func truncateError(err error) string {
 	const maxLength = 1 << 10
-	text := err.Error()
+	text := machine.ReasonOf(err)
 	if len(text) > maxLength {
 		text = strings.ToValidUTF8(text[:maxLength], "") + " ..."
 	}

@@ -275,7 +275,7 @@ func upToDateTargetSuffix(st *Status, now time.Time) string {
 
 // UpToDate reports whether the target has a current backup of every folder, and no known damage.
 func (t TargetStatus) UpToDate(now time.Time) bool {
-	behind := slices.ContainsFunc(t.Backups, func(b BackupStatus) bool { return !b.surelyUpToDate(t.Online, now) })
+	behind := slices.ContainsFunc(t.Backups, func(b BackupStatus) bool { return !b.surelyUpToDate(t.Responds(), now) })
 	return !behind && !t.missing() && t.damage() == nil
 }
 
@@ -484,7 +484,12 @@ func (d *Daemon) watchProblems() error {
 // notifyProblems sends the notifications that have become due since the last call: new problems, resolved problems and
 // reminders.
 func (d *Daemon) notifyProblems(st *Status) {
-	updates, changed := d.state.updateProblems(d.problems(st), d.clock(), d.Machine().Settings.Notify)
+	found := d.problems(st)
+	for _, p := range d.state.newIncidents(found) {
+		d.publishProblem(notify.Started, p)
+	}
+
+	updates, changed := d.state.updateProblems(found, d.clock(), d.Machine().Settings.Notify)
 	for _, change := range []notify.Change{notify.Started, notify.Resolved, notify.Reminder} {
 		about := updates[change]
 		if len(about) == 0 {
@@ -493,14 +498,9 @@ func (d *Daemon) notifyProblems(st *Status) {
 		for _, p := range about {
 			d.log.Warn(string(change), zap.String("problem", p.ID), zap.String("text", p.Text),
 				zap.String("hint", p.Hint.Line()))
-			d.events.publish(Event{
-				Kind:   ProblemUpdate,
-				Folder: p.Folder,
-				Target: p.Target,
-				Result: string(change),
-				Error:  p.Text,
-				Hint:   p.Hint,
-			})
+			if published := p.Incident && change == notify.Started; !published {
+				d.publishProblem(change, p)
+			}
 		}
 		d.config.notify(d.notifier, d.ctx, d.Machine().Settings, notify.Notice{Change: change, Problems: about})
 	}
@@ -510,6 +510,23 @@ func (d *Daemon) notifyProblems(st *Status) {
 	if changed || d.state.lastWriteError() != nil {
 		d.state.save()
 	}
+}
+
+func (d *Daemon) publishProblem(change notify.Change, p problem.Problem) {
+	d.events.publish(Event{Kind: ProblemUpdate, Folder: p.Folder, Target: p.Target, Result: string(change), Error: p.Text, Hint: p.Hint})
+}
+
+// newIncidents returns the incidents among found that were not there at the last check, or had another text.
+func (s *state) newIncidents(found problem.List) problem.List {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	known := make(map[string]bool)
+	for _, record := range s.data.Problems {
+		if record.ResolvedAt == 0 {
+			known[record.Problem.Text] = true
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(found), func(p problem.Problem) bool { return !p.Incident || known[p.Text] })
 }
 
 // notifyInfo logs text and sends it to the user as an informational notification.

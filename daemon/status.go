@@ -108,6 +108,8 @@ type TargetStatus struct {
 
 	Backups []BackupStatus `json:"backups"` // one for each folder
 	Tasks   []TaskStatus   `json:"tasks"`
+
+	unreachable bool // see contact.go
 }
 
 // BackupStatus is the state of a folder at a target.
@@ -160,6 +162,7 @@ func (d *Daemon) Status() Status {
 	for _, t := range current.targets {
 		// A folder or a backup may have disappeared without an event.
 		t.probeFolder()
+		t.probeNetwork()
 		t.detectLostSnapshots()
 
 		s := t.status()
@@ -314,6 +317,7 @@ func (t *target) status() TargetStatus {
 	s.Online = t.online
 	s.Busy = t.activeUses > 0 || soon
 	s.Unresponsive = t.unresponsive
+	s.unreachable = t.unreachable.Load()
 	s.Locked = t.config.Disk != "" && !t.online && !t.connected && t.daemon.config.anyLocked()
 	if t.mountFailed {
 		s.MountCommand = mountCommand(t.daemon.config.device(t.config.Disk))
@@ -392,6 +396,9 @@ func (st Status) OtherProblems() problem.List {
 // missing reports whether the target's directory does not exist. An unplugged disk does not count as missing.
 func (t *TargetStatus) missing() bool { return !t.Online && t.LastSeen.IsZero() }
 
+// Responds reports whether the target is connected and, as far as the service knows, answers.
+func (t TargetStatus) Responds() bool { return t.Online && !t.Unresponsive && !t.unreachable }
+
 // hasAnyBackup reports whether the target has a backup of any folder.
 func (t *TargetStatus) hasAnyBackup() bool {
 	return slices.ContainsFunc(t.Backups, func(b BackupStatus) bool { return !b.Saved.IsZero() })
@@ -459,7 +466,7 @@ func (t TargetStatus) AvailabilityText() string {
 		return "not mounted"
 	case t.missing():
 		return "folder is missing"
-	case t.Unresponsive:
+	case t.Unresponsive, t.unreachable:
 		return "offline"
 	case !t.Online:
 		return disk.OfflineReason(t.Locked)

@@ -44,12 +44,13 @@ type target struct {
 	daemon       *Daemon
 	config       targetPlan
 	currentStore atomic.Value // store
-	probeMu      sync.Mutex   // held while probeFolder waits for the folder; protects looked
+	probeMu      sync.Mutex   // held during a probe; protects probedAt
 	probedAt     time.Time
 	programsMu   sync.Mutex    // held during checkPrograms
 	slots        chan struct{} // has room for the running backups
 	longSlot     chan struct{} // has room for one long backup; see acquireSlot
 	ejects       atomic.Int32  // number of running calls of [Daemon.Eject] for the disk
+	unreachable  atomic.Bool   // see contact.go
 
 	mu                  sync.Mutex
 	online              bool // the disk is mounted, or the folder existed at the last access

@@ -75,12 +75,27 @@ func Verdict(st *Status) Headline {
 		if !st.PausedUntil.IsZero() {
 			h.Text = "Paused until " + human.Until(st.PausedUntil, st.now)
 		}
+		if hasUnsavedChanges(st) {
+			h.Detail = unsavedText
+		}
 		return h
 	}
 	if h, busy := busyHeadline(st, st.now); busy {
 		return h
 	}
 	return idleHeadline(st, st.now)
+}
+
+// unsavedText is for changes that no backup is about to save.
+const unsavedText = "your latest changes are not backed up"
+
+// hasUnsavedChanges reports whether a folder has changes that no target has received.
+func hasUnsavedChanges(st *Status) bool {
+	hasAll := func(b *BackupStatus, _ bool, _ time.Time) bool { return b.Changed.IsZero() }
+	return slices.ContainsFunc(st.Folders, func(f FolderStatus) bool {
+		_, saved := savedAt(st, f.Name, st.now, hasAll)
+		return !saved && !f.Missing
+	})
 }
 
 // forFolder returns the status without the backups and problems of other folders.
@@ -195,6 +210,13 @@ func idleHeadline(st *Status, now time.Time) Headline {
 	return h
 }
 
+var unreachableHint = advice.Say("Check the network, and that its server is running. coffer keeps trying.")
+
+// failureHint says why the last backup failed, and what to do about it.
+func (b *BackupStatus) failureHint() advice.Hint {
+	return advice.Say(human.Sentence("the last backup failed: " + b.Error)).Then(b.Hint)
+}
+
 // failingHeadline describes the first failing target. An unplugged disk does not count as failing.
 func failingHeadline(st *Status) (h Headline, failing bool) {
 	for _, t := range st.Targets {
@@ -212,11 +234,13 @@ func failingHeadline(st *Status) (h Headline, failing bool) {
 				Hint:  open.UnresponsiveHint,
 			}, true
 		}
+		if t.unreachable {
+			return Headline{State: "waiting", Text: fmt.Sprintf("%q is offline", t.Name), Hint: unreachableHint}, true
+		}
 		for _, b := range t.Backups {
 			if t.Online && b.Failures > 0 {
 				text := fmt.Sprintf("%s is waiting for %q", human.Folder(b.Folder), t.Name)
-				return Headline{State: "waiting", Text: text,
-					Hint: advice.Say("The last backup failed: " + b.Error)}, true
+				return Headline{State: "waiting", Text: text, Hint: b.failureHint()}, true
 			}
 		}
 	}
@@ -256,10 +280,11 @@ func (b *BackupStatus) upToDate(online bool, now time.Time) bool {
 
 // surelyUpToDate is like upToDate, but returns false while a scan for changes is postponed, for example on battery
 // power. Files may then have changed unnoticed. That is a reason not to claim success, but not a reason to report a
-// problem.
+// problem. The same goes for changes during a pause.
 func (b *BackupStatus) surelyUpToDate(online bool, now time.Time) bool {
 	scanHeld := b.Reason == ReasonHeld && b.Waiting < 0
-	return !scanHeld && b.upToDate(online, now)
+	changesHeld := b.Reason == ReasonPaused && !b.Changed.IsZero()
+	return !scanHeld && !changesHeld && b.upToDate(online, now)
 }
 
 // waitingHeadline returns a status line that says why the folder has not been backed up yet, for example because its
@@ -282,6 +307,10 @@ func waitingHeadline(st *Status, folder string, now time.Time) Headline {
 	h := Headline{State: "waiting", Text: "A backup is about to start"}
 	planned := !next.Next.IsZero()
 	switch {
+	case next.Failures > 0:
+		h.Text = strings.TrimSuffix(human.Sentence(unsavedText), ".")
+		h.Detail = "the next attempt is at " + human.Until(next.Next, now)
+		h.Hint = next.failureHint()
 	case planned && next.Next.Sub(now) < time.Minute:
 	case planned:
 		h.Text = "The next backup is at " + human.Until(next.Next, now)
@@ -299,9 +328,6 @@ func waitingHeadline(st *Status, folder string, now time.Time) Headline {
 	case st.HoldReason != "":
 		h.Text = "Backups on hold: " + st.HoldReason
 		h.Hint = advice.Do("Start one now", action.BackUp)
-	}
-	if next.Error != "" {
-		h.Hint = advice.Say("The last one failed: " + next.Error)
 	}
 	return h
 }

@@ -22,3 +22,12 @@ func HintOf(err error) advice.Hint {
 	}
 	return errhint.Of(err).Or(remedy)
 }
+
+// ReasonOf returns the message of err for the user. If a target is unreachable, it omits the request that happened to
+// notice that, which is of no help.
+func ReasonOf(err error) string {
+	if errors.Is(err, upstream.ErrUnavailable) {
+		return errhint.Subject(err).Error()
+	}
+	return err.Error()
+}

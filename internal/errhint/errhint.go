@@ -33,6 +33,15 @@ func Of(err error) advice.Hint {
 	return nil
 }
 
+// Subject returns the error to which the hint of err was attached, without the context that was added later. It returns err
+// if there is no hint.
+func Subject(err error) error {
+	if hinted, ok := errors.AsType[hintedError](err); ok {
+		return hinted
+	}
+	return err
+}
+
 type rewordedError struct {
 	error
 	text string

@@ -48,6 +48,10 @@ type Timing struct {
 	// Transient marks a problem that often ends by itself, such as an outage. It is listed only once it has lasted for
 	// After.
 	Transient bool
+
+	// Incident marks evidence of an attack, which enters the activity log at once and whenever its text changes, because it
+	// may be gone before a notification is due.
+	Incident bool
 }
 
 // WithReason returns a copy of p with the text "<summary>: <reason>.". Pass both arguments without a full stop.

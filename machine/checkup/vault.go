@@ -190,6 +190,7 @@ func (f *vaultFindings) passwordGuesses(r *client.Report) {
 		// The right password gives an attacker ten new tries too, so that step comes second.
 		found.Warn(problem.Vault, advice.Do("If that was not you", action.ReplaceCard).Do("If it was", action.TryPassword),
 			"someone has tried %d of 10 passwords with your card", p.Guesses)
+		found[0].Incident = true
 	}
 	f.List = append(f.List, found...)
 }
@@ -233,6 +234,7 @@ func describeLockout(m *machine.Machine, guesses int, newCard bool) (found probl
 	}
 
 	found[0].ID = lockoutID
+	found[0].Incident = true
 	return found
 }
 
