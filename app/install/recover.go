@@ -83,7 +83,7 @@ func newRecovery(s *op.Session, o RecoverOptions, vaults getkey.Recoveries) *rec
 		RecoverOptions: o,
 		command:        action.Recover,
 		mayPrompt:      !o.Yes && s.Interactive,
-		connector:      targets.Connector{Login: o.Login},
+		connector:      targets.Connector{Login: o.Login, Existing: true},
 		password:       keys.PasswordDialog{PasswordOptions: o.Password, Yes: o.Yes},
 		vaults:         vaults,
 	}

@@ -360,6 +360,9 @@ func (c Connector) Ask(ctx context.Context, s *op.Session, question string, menu
 // callback. It repeats the prompt until the callback succeeds.
 func (c Connector) askAddress(ctx context.Context, s *op.Session, kind targetKind, accept Accept) error {
 	q := ask.Question{Title: kind.choice.Name, Text: kind.text, Fields: kind.fields, Button: "Back up there"}
+	if c.Existing {
+		q.Button = "Open the backups"
+	}
 	q.Check = func(answer ask.Answer) error { return c.acceptAddress(ctx, s, answer[0], answer[1:], accept) }
 	_, err := s.Ask(ctx, q)
 	return err

@@ -36,6 +36,7 @@ type Login struct {
 type Connector struct {
 	Login    Login
 	ReadOnly bool      // test only reading, and keep credentials in memory
+	Existing bool      // the user is looking for backups, not for a place to put them
 	AsOf     time.Time // if not zero, versioned buckets are read as they were then
 
 	// These fields are for [Connector.Choose].
