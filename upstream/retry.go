@@ -40,6 +40,20 @@ func LongTask(ctx context.Context) context.Context {
 	return context.WithValue(ctx, longTaskKey{}, new(sync.Map))
 }
 
+type outageKey struct{}
+
+// OnOutage returns a context whose requests call report after each attempt: with the error if the request will be retried,
+// and with nil if the backend has responded. A front end uses it to say why a task is waiting. Calls may be concurrent.
+func OnOutage(ctx context.Context, report func(error)) context.Context {
+	return context.WithValue(ctx, outageKey{}, report)
+}
+
+func reportOutage(ctx context.Context, err error) {
+	if report, ok := ctx.Value(outageKey{}).(func(error)); ok {
+		report(err)
+	}
+}
+
 // RetryAlways is the retry predicate for requests that are always safe to repeat.
 func RetryAlways(error) bool { return true }
 
@@ -115,6 +129,7 @@ func (p *RetryPolicy) Do(ctx context.Context, again func(error) bool, try func()
 		}
 		if !errors.Is(err, ErrUnavailable) {
 			p.recordResponse(ctx)
+			reportOutage(ctx, nil)
 			return err
 		}
 
@@ -127,6 +142,7 @@ func (p *RetryPolicy) Do(ctx context.Context, again func(error) bool, try func()
 			return err
 		}
 
+		reportOutage(ctx, err)
 		if p.Log != nil {
 			p.Log.Debug("request failed, trying again", zap.Int("tries", attempt+1), zap.Error(err))
 		}

@@ -11,6 +11,7 @@ import (
 
 	"coffer/app/op"
 	"coffer/app/sources"
+	"coffer/backup/change"
 	"coffer/backup/snapshot"
 	"coffer/internal/action"
 	"coffer/internal/advice"
@@ -77,6 +78,14 @@ func Reminder(m *machine.Machine, folder string) (wasOpen bool, err error) {
 		return false, fmt.Errorf("dismissing the reminder for %s: %w", folder, err)
 	}
 	return wasOpen, nil
+}
+
+// Deletion ends the warning about the mass deletion d, so that the last backup before it can expire.
+func Deletion(m *machine.Machine, d change.Deletion) error {
+	if _, err := m.Journal().DismissDeletion(d.Source, d.Before.ID); err != nil {
+		return fmt.Errorf("dismissing the deletion in %s: %w", d.Path, err)
+	}
+	return nil
 }
 
 // MissingDisk stops waiting for the disk that was mounted at path. That amounts to deleting its files, so it asks first

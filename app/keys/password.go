@@ -380,7 +380,7 @@ func TryPassword(ctx context.Context, s *op.Session, m *machine.Machine, file st
 
 	// Do not allow cancellation, since the servers would count an interrupted attempt as a wrong guess.
 	ask.DisableBack(ctx)
-	s.ShowStatus("Checking the password")
+	s.Frontend.Progress(ask.Work{What: "Checking the password", Uninterruptible: true})
 	ctx = context.WithoutCancel(ctx)
 	if err := m.VaultClient().VerifyPassword(ctx, password); err != nil {
 		return err

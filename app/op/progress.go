@@ -44,7 +44,7 @@ func (m frontendMeter) Update(p report.Progress) {
 	m.frontend.Progress(ask.Work{What: what, Detail: progressFigures(p), Done: p.Bytes, All: p.AllBytes})
 }
 
-// Stop removes the progress bar, and with it the web UI's Cancel button.
+// Stop removes the progress bar.
 func (m frontendMeter) Stop() { m.frontend.Progress(ask.Work{}) }
 
 // ProgressText describes the phase, the files and the bytes. It adds the totals once they are counted, and later the

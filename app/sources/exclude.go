@@ -3,6 +3,7 @@ package sources
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -144,14 +145,17 @@ func removePatterns(_ context.Context, s *op.Session, reader patternReader, type
 // matchTimeout limits the search for the files of new patterns while a form is being saved.
 const matchTimeout = 2 * time.Second
 
-// ReplaceExclusions replaces all exclude patterns of the folder at path. It refuses a pattern that would have no effect.
-func ReplaceExclusions(ctx context.Context, s *op.Session, m *machine.Machine, lines []string, path string) error {
+// ErrExclusionsChanged means that a folder's patterns are no longer those that the user has edited.
+var ErrExclusionsChanged = errors.New("the exclusions have changed in the meantime")
+
+// ReplaceExclusions replaces the exclude patterns of the folder at path, which must still be those in before, with lines. It
+// refuses a pattern that would have no effect.
+func ReplaceExclusions(ctx context.Context, s *op.Session, m *machine.Machine, before, lines []string, path string) error {
 	folder, err := Lookup(m.Settings, path)
 	if err != nil {
 		return err
 	}
 
-	before := folder.Exclude
 	folder.Exclude = slices.Clone(lines)
 	reader := newPatternReader([]config.Folder{folder}, "")
 	reader.withBuckets = true
@@ -164,15 +168,20 @@ func ReplaceExclusions(ctx context.Context, s *op.Session, m *machine.Machine, l
 		return ineffectivePatternError(ineffective[0])
 	}
 
+	replaced := false
 	err = config.Edit(s.ConfigFile, func(cfg *config.Settings) {
 		for i, f := range cfg.Folders {
-			if f.Name == folder.Name {
+			if f.Name == folder.Name && slices.Equal(f.Exclude, before) {
 				cfg.Folders[i].Exclude = folder.Exclude
+				replaced = true
 			}
 		}
 	})
 	if err != nil {
 		return err
+	}
+	if !replaced {
+		return ErrExclusionsChanged
 	}
 
 	searching, cancel := context.WithTimeout(ctx, matchTimeout)

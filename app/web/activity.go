@@ -34,6 +34,7 @@ type activityLine struct {
 	Text, Detail string
 	Hint         advice.Hint
 	Tone         string // "", "ok", "warn" or "bad"
+	Icon         string // replaces the one that goes with Tone
 
 	// The other fields describe a backup.
 	Folder  backupPath // at the time when the backup began
@@ -105,6 +106,8 @@ func describeEvent(e daemon.Event, now time.Time) activityLine {
 		l.Text = cmp.Or(e.Result, fmt.Sprintf("%q was plugged in", e.Target))
 	case daemon.Unplugged:
 		l.Text = cmp.Or(e.Result, fmt.Sprintf("%q was unplugged", e.Target))
+		l.Tone = ""
+		l.Icon = "plug"
 
 	case daemon.Paused:
 		l.Text = "Paused"
@@ -126,8 +129,16 @@ func describeEvent(e daemon.Event, now time.Time) activityLine {
 		l.Detail = human.Sentence(e.Error)
 		l.Tone = "bad"
 
+	case daemon.Restored:
+		if e.Error != "" {
+			l.Detail = e.Error
+			l.Tone = "bad"
+		}
+
+	// Usually it was the owner, so this is no problem.
 	case daemon.Alerted:
-		l.Tone = "warn"
+		l.Tone = ""
+		l.Icon = "shield"
 		l.Hint = e.Hint
 
 	case daemon.ProblemUpdate:

@@ -2,7 +2,6 @@ package web
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"net/http"
 	"net/url"
@@ -13,9 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"coffer/backup/report"
 	"coffer/backup/snapshot"
-	"coffer/internal/advice"
 	"coffer/internal/calendar"
 	"coffer/internal/config"
 	"coffer/internal/human"
@@ -133,58 +130,6 @@ type version struct {
 	deleted bool             // the user has picked it as a deleted item
 }
 
-// picked looks up the user's selected files and folders in the backups. The selection comes from the "pick" form fields
-// (see [item.Pick]), or from "path" if there are none. It fails if nothing is selected or an item is on an offline
-// target.
-func (w *Web) picked(r *http.Request) (all []version, err error) {
-	picks := r.Form["pick"]
-	if len(picks) == 0 && r.FormValue("path") == "" {
-		return nil, &pageError{http.StatusBadRequest, "No file is selected.",
-			advice.Say("Go back and tick at least one.")}
-	}
-	if len(picks) == 0 {
-		picks = []string{r.Form.Encode()}
-	}
-
-	var cat *catalog.Catalog
-	for _, pick := range picks {
-		form, _ := url.ParseQuery(strings.TrimPrefix(pick, "?")) // without a path, nothing is found
-		p, err := parseBackupPath(form)
-		if err == nil && cat == nil { // a view shows the files of one machine
-			cat, err = w.pickedCatalog(r, p.Machine)
-		}
-		if err != nil {
-			return nil, err
-		}
-
-		v, err := cat.At(r.Context(), p.absolute(), p.At)
-		if err != nil {
-			return nil, err
-		}
-		if why := offlineError(v.Listing); why != nil {
-			return nil, why
-		}
-		all = append(all, version{backupPath: p, Version: v, catalog: cat, deleted: form.Has("deleted")})
-	}
-	return all, nil
-}
-
-// pickedCatalog returns the catalog of the named machine. If the "backup" form field holds a snapshot ID,
-// restores from the catalog use that snapshot.
-func (w *Web) pickedCatalog(r *http.Request, host string) (*catalog.Catalog, error) {
-	cat, err := w.config.Catalog(r.Context(), host)
-	id := r.FormValue("backup")
-	if err != nil || id == "" {
-		return cat, err
-	}
-
-	b, err := cat.ByID(id)
-	if err != nil {
-		return nil, errBackupExpired
-	}
-	return openCatalogAt(r.Context(), cat.Machine, b)
-}
-
 // open returns the content of a file, and the media type that its first bytes suggest.
 func (v version) open(ctx context.Context) (f *io.SectionReader, kind string, err error) {
 	if v.Entry.Type != "file" {
@@ -198,22 +143,6 @@ func (v version) open(ctx context.Context) (f *io.SectionReader, kind string, er
 	// DetectContentType looks at no more than 512 bytes.
 	head, err := io.ReadAll(io.NewSectionReader(f, 0, 512))
 	return f, http.DetectContentType(head), err
-}
-
-// offlineError returns an error asking the user to connect l's target, or nil if the target is reachable.
-func offlineError(l *catalog.Listing) *pageError {
-	if !l.Offline {
-		return nil
-	}
-
-	do := "It is offline. This page will update automatically."
-	if l.Target.Disk != "" {
-		do = "Plug it in; this page will update automatically. " + report.KeepUnpluggedAdvice
-	} else if l.Target.Kind() == "folder" {
-		do = "Connect the disk or share of " + l.Target.Address() + "; this page will update automatically."
-	}
-	return &pageError{http.StatusServiceUnavailable, fmt.Sprintf("This version is on %q.", l.Target.Name),
-		advice.Say(do)}
 }
 
 func trimmedField(r *http.Request, name string) string { return strings.TrimSpace(r.FormValue(name)) }

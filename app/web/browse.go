@@ -108,6 +108,9 @@ func (i item) hidden() bool {
 	return inFolder && (strings.HasPrefix(i.Entry.Name, ".") || slices.Contains(systemFolders, i.Path))
 }
 
+// amongAll reports whether "Choose all" chooses the item in a folder with several pages.
+func (i item) amongAll() bool { return !i.Entry.Missing && !i.hidden() }
+
 // Open returns the URL that shows the item.
 func (i item) Open() string {
 	if i.Entry.Dir() {
@@ -164,7 +167,7 @@ func (i item) group() group {
 	return groupTiles
 }
 
-// itemsOf returns the entries of f, which is the folder p, sorted by group and then by name regardless of case.
+// itemsOf returns the entries of f, which is the folder p, sorted by group and then by [sortKey].
 func (p backupPath) itemsOf(f catalog.Folder) []*item {
 	type sortable struct {
 		*item
@@ -183,7 +186,7 @@ func (p backupPath) itemsOf(f catalog.Folder) []*item {
 		if e.Snapshot != f.Snapshot { // without a time, a link finds the last version
 			i.At = time.Time{}
 		}
-		all[n] = sortable{i, i.group(), strings.ToLower(e.Name)}
+		all[n] = sortable{i, i.group(), sortKey(e.Name)}
 	}
 	slices.SortFunc(all, func(a, b sortable) int {
 		if a.group != b.group || a.name != b.name {
@@ -197,6 +200,27 @@ func (p backupPath) itemsOf(f catalog.Folder) []*item {
 		sorted[n] = s.item
 	}
 	return sorted
+}
+
+// sortKey returns a key that orders names as file managers do: regardless of case, and with IMG_2 before IMG_10.
+func sortKey(name string) string {
+	const digits = "0123456789"
+	var key strings.Builder
+	for name = strings.ToLower(name); ; {
+		start := strings.IndexAny(name, digits)
+		if start < 0 {
+			return key.String() + name
+		}
+		rest := strings.TrimLeft(name[start:], digits)
+		number := strings.TrimLeft(name[start:len(name)-len(rest)], "0")
+
+		// A number sorts where its digits would, and then by its length.
+		key.WriteString(name[:start])
+		key.WriteByte('0')
+		key.WriteRune(rune(len(number)))
+		key.WriteString(number)
+		name = rest
+	}
 }
 
 // filesView is the template data for browsing and searching backups.
@@ -216,6 +240,7 @@ type filesView struct {
 	Folders, Files, Tiles, Hidden []*item // of this page
 	First, Last, Total            int     // its range among all items, counting from 1
 	PreviousPage, NextPage        string  // URLs
+	AmongAll                      int     // see [item.amongAll]
 	Sources                       []item  // backed-up folders that the first page lists separately
 
 	DidNotExist bool       // the folder did not exist at the time
@@ -429,6 +454,11 @@ func (v *filesView) showPage(items []*item, show string) {
 	v.First = from + 1
 	v.Last = to
 	v.Total = len(items)
+	for _, i := range items {
+		if i.amongAll() {
+			v.AmongAll++
+		}
+	}
 	if from > 0 {
 		v.PreviousPage = v.Link("/files", "show", items[from-pageSize].Entry.Name)
 	}

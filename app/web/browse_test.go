@@ -248,7 +248,7 @@ func TestClickBudgets(t *testing.T) {
 	openFolder()
 	u.open(u.find(`id="/edited.txt"><a href="/\w+([^"]+)"`))
 	u.checkSuggestion("Put back this version")
-	u.submitRestore(u.find(`action="/\w+([^"]+)"><button class="button primary"`), nil)
+	u.submitRestore(u.find(`action="/\w+([^"]+)"><input[^>]*><button class="button primary"`), nil)
 	testfiles.Must(t, os.RemoveAll(s.home("Replaced")))
 	testfiles.WantEqual(t, u.contents(), want)
 }
@@ -265,7 +265,7 @@ func TestResultShowsVersionTime(t *testing.T) {
 
 	u.open("/files/file?path=~/letter.txt")
 	when := u.find(`<h2>Modified ([^<]*2020[^<]*)`)
-	u.submitRestore(u.find(`action="/\w+([^"]+)"><button class="button primary"`), nil)
+	u.submitRestore(u.find(`action="/\w+([^"]+)"><input[^>]*><button class="button primary"`), nil)
 	u.checkText("letter.txt is back, as of " + when)
 }
 

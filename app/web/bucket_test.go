@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -89,9 +90,33 @@ func TestRewindBucket(t *testing.T) {
 	u.checkText("is back as it was", "1 file restored", "Nothing was lost", "!>Undo<")
 	want("letter", "Dear Anna")
 	want("note", "")
+	if !slices.Contains(u.calls, "backup") {
+		t.Error("no backup has followed the rewind")
+	}
+	u.followLink("Show the files")
+	u.checkText(">letter<", "!>note<")
+	u.open("/files/result")
 
 	u.followLink("See what would change")
 	u.submitRewind(u.form(modeExact))
 	want("letter", "garbage")
 	want("note", "pay")
+}
+
+// The backups escape "%" in the names of objects, which the user must not see.
+func TestObjectNames(t *testing.T) {
+	u := newRewindUser(t)
+	const key = "50%/100% sure.txt"
+	_, err := u.addBucket().PutObject(t.Context(), "app", key, strings.NewReader("yes"), 3, minio.PutObjectOptions{})
+	testfiles.Must(t, err)
+	m := u.Machine()
+	bucket := m.Settings.Folders[1]
+	_, _, err = m.Targets()[0].Backup(t.Context(), bucket, m.BackupOptions(bucket))
+	testfiles.Must(t, err)
+
+	u.open(link("/files", "path", "/s3/app/50%25"))
+	u.checkText("<h1>50%<", ">100% sure.txt<")
+	if files := u.unzip(u.client, link("/files/download", "path", "/s3/app")); files["app/"+key] == nil {
+		t.Errorf("the archive has %v", files)
+	}
 }

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -271,7 +272,9 @@ func (w *Web) switchBackup(rw http.ResponseWriter, r *http.Request) error {
 // revokeKey removes the access key in the form field "key", and returns to the bucket in the field "name".
 func (w *Web) revokeKey(rw http.ResponseWriter, r *http.Request) error {
 	id := r.FormValue("key")
-	if err := w.checkOwner(action.RemoveAccessKey.For(id)); err != nil {
+	if err := w.checkOwner(action.RemoveAccessKey.For(id)); errors.Is(err, errStaleSession) {
+		return &pageError{http.StatusForbidden, "The access key was not revoked, and still works.", signInAgainHint}
+	} else if err != nil {
 		return err
 	}
 

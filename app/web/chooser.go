@@ -108,7 +108,7 @@ func listFolder(d draft, multiple bool) *chooser {
 		c.Crumbs = breadcrumbs(d.folder, c.Folders)
 		c.Folders, err = subfolders(d.folder)
 		if err != nil {
-			c.Problem = "coffer cannot open this folder: " + innermostError(err).Error() + "."
+			c.Problem = "coffer cannot open this folder: " + innermostError(err).Error() + ". " + remedyFor(err).Line()
 		}
 	}
 	c.More = max(0, len(c.Folders)-maxSubfolders)
@@ -142,7 +142,7 @@ func subfolders(dir string) ([]localFolder, error) {
 	}
 
 	slices.SortStableFunc(all, func(a, b localFolder) int {
-		return cmp.Compare(strings.ToLower(a.Name), strings.ToLower(b.Name))
+		return cmp.Compare(sortKey(a.Name), sortKey(b.Name))
 	})
 	return all, err
 }
@@ -220,7 +220,7 @@ func makeFolder(dir, name string) (string, error) {
 
 	path := filepath.Join(dir, name)
 	if err := safepath.MkdirAll(path, 0o700); err != nil {
-		return "", fmt.Errorf("coffer cannot create a folder here: %w", innermostError(err))
+		return "", errhint.Advise(fmt.Errorf("coffer cannot create a folder here: %w", innermostError(err)), remedyFor(err))
 	}
 	return path, nil
 }

@@ -58,7 +58,7 @@ func documentText(name string, f *io.SectionReader) (string, error) {
 	raw, complete := format.extract(io.LimitReader(content, maxDocumentXML))
 	text := strings.TrimSpace(plainText(raw))
 	if text != "" && !complete {
-		text += "\n…"
+		text += cutMark
 	}
 	return text, source.err
 }

@@ -17,6 +17,9 @@ import (
 
 const maxPreview = 16 << 10 // bytes of a text
 
+// cutMark ends a preview that shows only the beginning of a text.
+const cutMark = "\n…"
+
 // fileView is the template data for a file's version list and preview.
 type fileView struct {
 	item // the chosen version
@@ -36,6 +39,9 @@ type fileView struct {
 	Text           string
 	Extracted      bool // Text comes from a document and lacks its layout
 }
+
+// CutOff reports whether Text is only the beginning of the file.
+func (fv *fileView) CutOff() bool { return strings.HasSuffix(fv.Text, cutMark) }
 
 // file shows the versions of a file. Unless the request specifies a time, it previews the newest version that differs
 // from the local file, since that is the one the user is likely to want back.
@@ -120,7 +126,7 @@ func (fv *fileView) addPreview(ctx context.Context, v version) error {
 	head, err := io.ReadAll(io.LimitReader(f, maxPreview))
 	fv.Text = plainText(head)
 	if fv.Text != "" && f.Size() > maxPreview {
-		fv.Text += "\n…"
+		fv.Text += cutMark
 	}
 	return err
 }

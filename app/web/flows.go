@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -24,18 +25,21 @@ import (
 // forgotten tab must not be enough.
 const flowWindow = 15 * time.Minute
 
-var errStaleSession = &pageError{http.StatusForbidden, "For your safety, open coffer again from your menu.", nil}
+var errStaleSession = &pageError{http.StatusForbidden, "Nothing was changed.", signInAgainHint}
+
+var signInAgainHint = advice.Say("For your safety, open coffer again from your menu. Then do this once more.")
 
 // newWizard returns the wizard that runs interactive flows, such as adding a target, inside the service. Cancelling
 // ctx cancels the flows.
 func (w *Web) newWizard(ctx context.Context) *wizard {
 	z := &wizard{
-		access:   w.access,
-		log:      w.log,
-		ctx:      ctx,
-		leave:    func(context.Context) (string, error) { return "/", nil },
-		mayStart: w.checkSession,
-		button:   func(_ screen, a action.Action) button { return w.buttonFor(a) },
+		access:      w.access,
+		log:         w.log,
+		ctx:         ctx,
+		leave:       func(context.Context) (string, error) { return "/", nil },
+		mayStart:    w.checkSession,
+		submissions: w.submissions,
+		button:      func(_ screen, a action.Action) button { return w.buttonFor(a) },
 	}
 	z.idle = newIdleTimer(IdleLimit, z.interrupt)
 	return z
@@ -79,7 +83,8 @@ func originOf(r *http.Request) origin {
 	return origin{}
 }
 
-// startFlow starts the flow requested by the form or, if one is already running, shows that instead.
+// startFlow starts the flow requested by the form. If another one is open, it asks whether to replace that, and the answer
+// comes back in the form field "replace".
 func (w *Web) startFlow(rw http.ResponseWriter, r *http.Request) error {
 	offer, err := namedOffer(w.config.Flows, r)
 	if err != nil {
@@ -91,10 +96,47 @@ func (w *Web) startFlow(rw http.ResponseWriter, r *http.Request) error {
 		return errOnlyRoot(offer.Actions[0])
 	}
 
-	if err := w.wizard.start(w.withAlerts(offer), originOf(r)); err != nil {
+	// The open task must not be lost for one that cannot start.
+	if r.PostForm.Has("replace") && w.checkSession() == nil {
+		w.wizard.stopAt(r.PostFormValue("replace"))
+	}
+
+	t := task{flow: w.withAlerts(offer), name: offer.Name(), arg: r.FormValue("arg"), title: offer.Button, origin: originOf(r)}
+	err = w.wizard.start(t)
+	if open, ok := errors.AsType[*openTaskError](err); ok {
+		return w.askToReplace(rw, r, open, t)
+	}
+	if err != nil {
 		return err
 	}
 	w.wizard.showNext(rw, r)
+	return nil
+}
+
+// openTaskView is the question whether to replace the open task.
+type openTaskView struct {
+	Open, Screen string            // the names of the open task and its screen
+	ReplaceID    string            // of that screen; "" if the task cannot be cancelled now
+	Fields       map[string]string // start the new task
+}
+
+func (w *Web) askToReplace(rw http.ResponseWriter, r *http.Request, open *openTaskError, next task) error {
+	if err := w.checkSession(); err != nil {
+		return err
+	}
+
+	v := openTaskView{
+		Open:   strings.TrimSuffix(open.task.title, "…"),
+		Screen: screenView{screen: open.screen}.Title(),
+		Fields: map[string]string{"flow": next.name, "arg": next.arg, "from": next.origin.Link},
+	}
+	if open.task.arg != "" {
+		v.Open += ": " + displayPath(open.task.arg)
+	}
+	if open.screen.MayStop() {
+		v.ReplaceID = open.screen.ID
+	}
+	w.render(rw, r, http.StatusOK, page{Name: "busy", Title: "Another task is still open", Body: v})
 	return nil
 }
 

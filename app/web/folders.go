@@ -41,6 +41,7 @@ type subfolder struct {
 	backupPath
 	Size     string
 	Included bool // it is backed up already
+	Ticked   bool // in a form that is shown again
 
 	// Pattern is the exclusion that its button adds or removes. It is empty if no button would work.
 	Pattern string
@@ -70,12 +71,14 @@ func measureSubfolders(ctx context.Context, dir backupPath) ([]*subfolder, error
 		})
 	}
 	sizes.Wait()
+	slices.SortStableFunc(all, func(a, b *subfolder) int { return strings.Compare(sortKey(a.Name()), sortKey(b.Name())) })
 	return all, err
 }
 
-// chooseFolders shows the subfolders that the user can add to the backups.
+// chooseFolders shows the subfolders that the user can add to the backups. After a mistake, it shows them again with
+// what the user has ticked or typed.
 func (w *Web) chooseFolders(r *http.Request) (page, error) {
-	dir, err := parseBackupPath(url.Values{"path": {cmp.Or(r.FormValue("path"), "~")}})
+	dir, err := parseBackupPath(url.Values{"path": {cmp.Or(r.PostFormValue("in"), r.URL.Query().Get("path"), "~")}})
 	if err != nil {
 		return page{}, err
 	}
@@ -86,19 +89,24 @@ func (w *Web) chooseFolders(r *http.Request) (page, error) {
 			_, in := config.Within(s.Path, f.absolute())
 			return in
 		})
+		f.Ticked = slices.Contains(r.PostForm["path"], f.Path)
+	}
+	var typed string
+	if r.PostForm.Has("typed") {
+		typed = r.PostFormValue("path")
 	}
 	canAdd := slices.ContainsFunc(all, func(f *subfolder) bool { return !f.Included })
 	return page{
 		Name:  "folders",
 		Title: "Add a folder",
-		Body:  map[string]any{"Crumbs": dir.Breadcrumbs(""), "Folders": all, "CanAdd": canAdd},
+		Body:  map[string]any{"Dir": dir, "Crumbs": dir.Breadcrumbs(""), "Folders": all, "CanAdd": canAdd, "Typed": typed},
 	}, err
 }
 
 // addFolders adds the selected folders to the backups.
 func (w *Web) addFolders(r *http.Request, s *op.Session, _ *machine.Machine) error {
 	if len(r.Form["path"]) == 0 {
-		return &pageError{http.StatusBadRequest, "No folder is selected.", advice.Say("Go back and tick at least one.")}
+		return &pageError{http.StatusBadRequest, "No folder is selected.", advice.Say("Tick at least one.")}
 	}
 
 	for _, path := range r.Form["path"] {
@@ -156,8 +164,16 @@ func (w *Web) excludeForm(r *http.Request) (page, error) {
 	if err != nil {
 		return page{}, err
 	}
-	lines := cmp.Or(r.FormValue("patterns"), strings.Join(f.Exclude, "\n"))
-	body := map[string]any{"Folder": f.Name, "Lines": lines, "Rows": strings.Count(lines, "\n") + 5}
+	patterns := f.Exclude
+	if r.PostForm.Has("patterns") {
+		// Apply what has changed since the user opened the form.
+		was, typed := editedPatterns(r)
+		removed := func(p string) bool { return slices.Contains(was, p) && !slices.Contains(f.Exclude, p) }
+		known := func(p string) bool { return slices.Contains(was, p) || slices.Contains(typed, p) }
+		added := slices.DeleteFunc(slices.Clone(f.Exclude), known)
+		patterns = append(slices.DeleteFunc(typed, removed), added...)
+	}
+	body := map[string]any{"Folder": f.Name, "Was": f.Exclude, "Lines": strings.Join(patterns, "\n"), "Rows": len(patterns) + 4}
 	body["Alerted"] = slices.ContainsFunc(w.config.Machine().Alerts(), func(a change.Alert) bool { return a.Source == f.Name })
 	if f.OnDisk() {
 		body["Chooser"], err = listExclusions(r, f)
@@ -226,18 +242,34 @@ func (w *Web) excludeSubfolder(rw http.ResponseWriter, r *http.Request) error {
 	return w.operate(change, "Saved", chooser)(rw, r)
 }
 
-// replaceExclusions replaces a folder's exclude patterns with the lines of the "patterns" form field.
-func replaceExclusions(r *http.Request, s *op.Session, m *machine.Machine) error {
+// editedPatterns returns the exclude patterns that a form has shown, and those that the user has made of them.
+func editedPatterns(r *http.Request) (was, typed []string) {
+	for _, value := range r.PostForm["was"] {
+		was = append(was, unescaped(value))
+	}
+	for line := range strings.Lines(r.FormValue("patterns")) {
+		if line = strings.TrimSpace(line); line != "" {
+			typed = append(typed, line)
+		}
+	}
+	return was, typed
+}
+
+// replaceExclusions replaces a folder's exclude patterns, unless they have changed since the form was made.
+func (w *Web) replaceExclusions(r *http.Request, s *op.Session, m *machine.Machine) error {
 	f, err := namedFolder(r, m.Settings)
 	if err != nil {
 		return err
 	}
 
-	var patterns []string
-	for line := range strings.Lines(r.FormValue("patterns")) {
-		if line = strings.TrimSpace(line); line != "" {
-			patterns = append(patterns, line)
-		}
+	was, typed := editedPatterns(r)
+	err = sources.ReplaceExclusions(r.Context(), s, m, was, typed, f.Name)
+	if !errors.Is(err, sources.ErrExclusionsChanged) {
+		return err
 	}
-	return sources.ReplaceExclusions(r.Context(), s, m, patterns, f.Name)
+	if err := w.reload(nil); err != nil {
+		return err
+	}
+	return &pageError{http.StatusConflict, "Nothing was saved, because the exclusions have changed since you opened this page.",
+		advice.Say("The list below now has those changes and yours. Check it, and save again.")}
 }

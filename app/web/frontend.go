@@ -14,6 +14,7 @@ import (
 
 	"coffer/internal/ask"
 	"coffer/internal/errhint"
+	"coffer/upstream"
 )
 
 // frontend is the web front end ([ask.Frontend]) for one run of a flow. It holds all state on the server, so a reload
@@ -29,7 +30,8 @@ type frontend struct {
 	screenChanged chan struct{} // closed and replaced when screen gets a new ID
 	replies       chan reply    // for the open question
 
-	last lastQuestion
+	last   lastQuestion
+	ticked map[string]draft // of the folder choosers that were answered, by their titles, for Back
 }
 
 // screen is what the user sees of a flow: an open question, running work, or the result.
@@ -43,6 +45,7 @@ type screen struct {
 	draft    draft
 
 	Work    ask.Work
+	Outage  string    // why the work waits for its storage; "" if it does not
 	started time.Time // when this screen appeared
 
 	Ended   bool
@@ -81,6 +84,7 @@ func startFrontend(ctx context.Context, flow ask.Flow, idle *idleTimer, log *zap
 		ended:         make(chan struct{}),
 		screen:        screen{ID: rand.Text(), started: time.Now()},
 		screenChanged: make(chan struct{}),
+		ticked:        make(map[string]draft),
 	}
 
 	idle.suspend()
@@ -89,7 +93,7 @@ func startFrontend(ctx context.Context, flow ask.Flow, idle *idleTimer, log *zap
 		defer idle.resume()
 		defer cancel()
 
-		outcome, err := ask.Run(ctx, recoverPanics(flow, log), f)
+		outcome, err := ask.Run(upstream.OnOutage(ctx, f.setOutage), recoverPanics(flow, log), f)
 		if err != nil && ctx.Err() != nil {
 			err = context.Canceled
 		}
@@ -174,6 +178,10 @@ func (f *frontend) open(q ask.Screen) (id string, replies <-chan reply) {
 
 	s := screen{Question: &q, Steps: q.Steps, Step: q.Step, Messages: f.screen.Messages, draft: firstDraft(q.Question)}
 
+	if earlier, ok := f.ticked[q.Title]; ok {
+		s.draft = earlier
+	}
+
 	// When repeating a question after invalid input, keep its messages and what the user entered.
 	if q.Mistake != nil && q.Title == f.last.title {
 		s.Messages = ask.Distinct(slices.Concat(f.last.messages, s.Messages))
@@ -197,6 +205,9 @@ func (f *frontend) reply(id string, r reply, entered draft) {
 	}
 
 	f.last = lastQuestion{title: s.Question.Title, messages: s.Messages, draft: entered}
+	if r.err == nil && choosesFolders(s.Question.Question) {
+		f.ticked[s.Question.Title] = entered
+	}
 
 	f.show(screen{Steps: s.Steps, Step: s.Step})
 	f.replies <- r
@@ -219,22 +230,32 @@ func (f *frontend) revise(id string, entered draft, inputErr error) {
 	f.show(s)
 }
 
-// MayStop reports whether the screen has a Cancel button. Questions, waits and tasks of known length have one. Other
-// tasks do not, because they may be checking a password, and cancelling could waste one of the user's limited attempts.
-func (s screen) MayStop() bool { return s.Question != nil || s.Work.Waiting || s.Work.All > 0 }
+// MayStop reports whether the screen has a Cancel button.
+func (s screen) MayStop() bool { return !s.Ended && !s.Work.Uninterruptible }
 
-// stop cancels the flow, like Ctrl-C in a terminal. It does nothing if id is stale or the screen has no Cancel
-// button.
-func (f *frontend) stop(id string) {
+// stop cancels the flow, like Ctrl-C in a terminal. It does nothing and returns false if id is stale or the screen has no
+// Cancel button.
+func (f *frontend) stop(id string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	s := f.screen
 	if s.ID != id || !s.MayStop() {
-		return
+		return false
 	}
 
 	f.cancel()
-	f.show(screen{Steps: s.Steps, Step: s.Step, Work: ask.Work{What: "Stopping"}})
+	f.show(screen{Steps: s.Steps, Step: s.Step, Work: ask.Work{What: "Stopping", Uninterruptible: true}})
+	return true
+}
+
+// setOutage shows why the storage does not respond, or with nil that it does.
+func (f *frontend) setOutage(err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if text := outageText(err); f.screen.Outage != text {
+		f.screen.Outage = text
+		f.version++
+	}
 }
 
 // Tell implements [ask.Frontend].

@@ -59,7 +59,8 @@ func TestButtonRestoresSuggestedBackup(t *testing.T) {
 	u.submitRestore(u.find(`(/files\?backup=\w+)" name="path" value="~/work"`), form)
 	contains("june")
 	undo := u.undoForm()
-	u.submit("/files?backup=0123456789", form, http.StatusGone)
+	u.submitRestore("/files?backup=0123456789", form)
+	u.checkText("Nothing was changed", "This backup no longer exists")
 	contains("june")
 	u.submit("/files/undo", undo, http.StatusSeeOther)
 	contains("january")
@@ -73,7 +74,7 @@ func TestDownloadHasInnerFolderAndGaps(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	for name, want := range map[string]string{backupPath{Path: "~"}.Name() + "/work/thesis": "january", gapsFile: newerGap} {
+	for name, want := range map[string]string{backupPath{Path: "~"}.Name() + "/work/thesis": "january", notesFile: newerGap} {
 		got, err := fs.ReadFile(archive, name)
 		if err != nil || !strings.HasPrefix(string(got), want) {
 			t.Errorf("%s: got %q, %v, want %q", name, got, err, want)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"coffer/daemon"
+	"coffer/machine/catalog"
 )
 
 const (
@@ -13,23 +14,28 @@ const (
 	maxUpdateInterval = 30 * time.Second // longest time between them, because texts such as "5 minutes ago" change
 )
 
+// backgroundState differs whenever work in the background has a new result.
+type backgroundState struct {
+	run         *restoreRun
+	inventory   *catalog.Inventory
+	vaultChecks int
+	listings    uint64
+}
+
+func (w *Web) background() backgroundState {
+	_, vaultChecks := w.vaultChecker.state()
+	return backgroundState{w.restorer.last(), w.inventory.last(), vaultChecks, w.config.Listings()}
+}
+
 // events streams server-sent events that tell an open page when to reload. The open connection also assures the page
 // that this server process is still running.
 func (w *Web) events(rw http.ResponseWriter, r *http.Request) error {
 	events := w.config.Subscribe(r.Context())
-	shown := w.restorer.last()
-	inventory := w.inventory.last()
-	_, vaultChecks := w.vaultChecker.state()
-	w.stream(rw, r, w.config.Stop, minUpdateInterval, maxUpdateInterval, func() (changed bool) {
-		run := w.restorer.last()
-		changed = run != shown
-		shown = run
-		if latest := w.inventory.last(); latest != inventory {
-			changed, inventory = true, latest
-		}
-		if _, finished := w.vaultChecker.state(); finished != vaultChecks {
-			changed, vaultChecks = true, finished
-		}
+	shown := w.background()
+	w.stream(rw, r, w.config.Stop, minUpdateInterval, maxUpdateInterval, func() bool {
+		before := shown
+		shown = w.background()
+		changed := shown != before
 		for range len(events) {
 			// The kind Changed only says that a file waits for its backup. The next event or maxUpdateInterval shows that.
 			e := <-events

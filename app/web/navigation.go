@@ -47,7 +47,7 @@ func (s sourceList) others(p backupPath) (all []item) {
 			all = append(all, i)
 		}
 	}
-	slices.SortFunc(all, func(a, b item) int { return strings.Compare(a.Name(), b.Name()) })
+	slices.SortFunc(all, func(a, b item) int { return strings.Compare(sortKey(a.Name()), sortKey(b.Name())) })
 	return all
 }
 

@@ -17,6 +17,7 @@ import (
 	"coffer/backup/change"
 	"coffer/backup/report"
 	"coffer/daemon"
+	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/calendar"
 	"coffer/internal/human"
@@ -121,7 +122,7 @@ func (o overviewView) CanRetry() bool {
 
 // Advice returns the steps of the headline's hint, except for the one that has a button of its own.
 func (o overviewView) Advice() advice.Hint {
-	return slices.DeleteFunc(slices.Clone(o.Headline.Hint), func(s advice.Step) bool { return !s.Action.IsZero() })
+	return slices.DeleteFunc(slices.Clone(o.Headline.Hint), func(s advice.Step) bool { return s.Action.Is(action.BackUp) })
 }
 
 // Total returns the number and size of the files in the latest backups.

@@ -2,9 +2,7 @@ package web
 
 import (
 	"bytes"
-	"context"
 	"embed"
-	"errors"
 	"fmt"
 	"html/template"
 	"net/http"
@@ -20,19 +18,11 @@ import (
 	"go.uber.org/zap"
 
 	"coffer"
-	"coffer/app/op"
 	"coffer/app/sources"
-	"coffer/backup/report"
-	"coffer/backup/snapshot"
-	"coffer/daemon"
 	"coffer/internal/action"
-	"coffer/internal/advice"
 	"coffer/internal/config"
-	"coffer/internal/disk"
-	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/internal/problem"
-	"coffer/machine"
 	"coffer/machine/catalog"
 )
 
@@ -100,7 +90,10 @@ var frame = sync.OnceValue(func() *template.Template {
 		"labelled": labelled, "plain": plainWords, "capital": capitalize, "place": newTargetView, "iconFor": fileIcon, "photo": photoLink,
 		"local": linkToLocal, "folder": filepath.Dir, "day": func(t time.Time) string { return human.Day(t, time.Now()) },
 
-		// render replaces these three.
+		"explain": explain, "dismissal": dismissLink,
+
+		// render replaces these four.
+		"once":   func() template.HTML { return "" },
 		"root":   func() string { return "" },
 		"button": asCommand,
 		"flow":   func(string, ...string) *button { return nil },
@@ -134,7 +127,7 @@ func displayPath(path string) string {
 	if path == "~" {
 		return homeName
 	}
-	return human.Line(strings.TrimPrefix(path, "~/"))
+	return human.Line(strings.TrimPrefix(catalog.ReadablePath(path), "~/"))
 }
 
 // terminalWords matches what [plainWords] replaces: the "~" or "~/" with which a path begins. It also matches quoted text,
@@ -196,6 +189,8 @@ type frameData struct {
 	Restore  bool   // a restore is running, and another view shows its progress
 	Process  string // see access
 
+	once template.HTML // see [submissions]
+
 	// These are nil when no action can be started.
 	button func(action.Action) button
 	flow   func(name string, args ...string) *button
@@ -249,8 +244,9 @@ func (w *Web) render(rw http.ResponseWriter, r *http.Request, status int, p page
 		Status:   w.sidebarStatus(),
 		Host:     w.config.Machine().Settings.Host,
 		Done:     banners[r.URL.Query().Get("done")],
-		Waiting:  w.wizard.waiting(),
+		Waiting:  w.wizard.waiting() && p.Name != "busy",
 		Restore:  run != nil && run.Running && p.Name != "result",
+		once:     w.submissions.field(),
 		button:   w.buttonFor,
 		flow:     w.flowNamed,
 	})
@@ -260,7 +256,7 @@ func (w *Web) render(rw http.ResponseWriter, r *http.Request, status int, p page
 // error never produces a partial page.
 func (a *access) render(rw http.ResponseWriter, status int, name string, f frameData) {
 	f.Process = a.processSecret
-	funcs := template.FuncMap{"root": func() string { return a.root }}
+	funcs := template.FuncMap{"root": func() string { return a.root }, "once": func() template.HTML { return f.once }}
 	if f.button != nil {
 		funcs["button"] = f.button
 	}
@@ -284,79 +280,4 @@ func (a *access) render(rw http.ResponseWriter, status int, name string, f frame
 
 	// This fails only if the browser has disconnected.
 	_, _ = rw.Write(b.Bytes())
-}
-
-// pageError is an error whose text is shown to the user verbatim.
-type pageError struct {
-	status int
-	Text   string
-	Hint   advice.Hint
-}
-
-func (p *pageError) Error() string { return p.Text }
-
-var errNoPage = &pageError{http.StatusNotFound, "There is no such page.", nil}
-
-// explain turns an error into a text for the user.
-func explain(err error) *pageError {
-	var known *pageError
-	switch {
-	case errors.As(err, &known):
-		return known
-	case errors.Is(err, disk.ErrNotMounted):
-		return &pageError{
-			status: http.StatusServiceUnavailable,
-			Text:   "This version is on a disk that is not plugged in.",
-			Hint:   advice.Say("Plug it in; this page will update automatically.").Say(report.KeepUnpluggedAdvice),
-		}
-	case errors.As(err, new(op.UsageError)):
-		return &pageError{http.StatusBadRequest, human.Sentence(err.Error()), errhint.Of(err)}
-	case len(machine.HintOf(err)) > 0:
-		return &pageError{http.StatusBadGateway, human.Sentence(err.Error()), machine.HintOf(err)}
-	case errors.Is(err, report.ErrVersion):
-		return &pageError{http.StatusUnprocessableEntity, "This backup was made by a newer coffer.", report.UpdateHint}
-	case errors.Is(err, report.ErrNeverSaved):
-		return &pageError{
-			status: http.StatusNotFound,
-			Text:   "This file or folder was never saved in this backup, because it was unreadable or did not fit.",
-			Hint:   advice.Say("Make it readable so that the next backup can save it."),
-		}
-	case errors.Is(err, report.ErrNotExist), errors.Is(err, snapshot.ErrNoPath),
-		errors.Is(err, catalog.ErrNotBackedUp), errors.Is(err, daemon.ErrUnknown):
-		return &pageError{http.StatusNotFound, "There is no such file, folder or backup.", nil}
-	case errors.Is(err, report.ErrCorrupt):
-		return &pageError{
-			status: http.StatusUnprocessableEntity,
-			Text:   "This part of the backup is damaged.",
-			Hint:   advice.Do("Try an earlier version, or repair the backups", action.Repair),
-		}
-	case errors.Is(err, context.DeadlineExceeded):
-		return &pageError{http.StatusGatewayTimeout, "The place with your backups did not respond in time.",
-			advice.Say("Try again in a minute.")}
-	}
-	return &pageError{http.StatusBadGateway, human.Sentence(err.Error()), nil}
-}
-
-// fail responds with a page that explains err and what to do about it.
-func (w *Web) fail(rw http.ResponseWriter, r *http.Request, err error) {
-	if r.Context().Err() != nil {
-		return // the browser has closed the request
-	}
-
-	p := explain(err)
-	w.log.Info("web: request failed", zap.Int("status", p.status), zap.Error(innermostError(err)))
-
-	// Only views may be retried automatically, never a restore or a download.
-	isView := r.Method == http.MethodGet && r.URL.Path != "/files/download"
-	waits := p.status == http.StatusServiceUnavailable && isView
-	w.render(rw, r, p.status, page{Name: "problem", Title: "Problem", Live: waits, Body: p})
-}
-
-// innermostError returns the innermost error that err wraps. It is used for logging, because the outer errors may
-// contain the names of the user's files.
-func innermostError(err error) error {
-	for next := errors.Unwrap(err); next != nil; next = errors.Unwrap(err) {
-		err = next
-	}
-	return err
 }

@@ -50,7 +50,7 @@ func fakePassword(state checkup.PasswordState, n int) checkup.Password {
 	case checkup.PasswordGuessed:
 		p.Guesses = 3
 	case checkup.CardReplaced, checkup.CardMissing:
-		p.Disks[0].Outdated, p.HasCopy, p.CopyReason = true, false, "your password needs your current card"
+		p.Disks[0].Outdated, p.HasCopy, p.CopyReason = true, false, "your password needs the current one"
 	case checkup.PasswordWeakened:
 		stop(1)
 	case checkup.TooFewServers:

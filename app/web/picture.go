@@ -36,7 +36,7 @@ const (
 //	thumbnail  the first JPEG, which is blurry but needs only one chunk
 //	preview    the largest JPEG, since browsers cannot display RAW data
 func (w *Web) image(rw http.ResponseWriter, r *http.Request) error {
-	all, err := w.picked(r)
+	all, err := w.picked(r.Context(), r.Form)
 	if err != nil {
 		return err
 	}

@@ -53,6 +53,7 @@ func (a *readOnlyAPI) Catalog(ctx context.Context, host string) (*catalog.Catalo
 }
 
 func (a *readOnlyAPI) Machine() *machine.Machine                   { return a.machine }
+func (*readOnlyAPI) Listings() uint64                              { return 0 }
 func (*readOnlyAPI) Status() daemon.Status                         { return daemon.Status{} }
 func (*readOnlyAPI) Traffic() daemon.Traffic                       { return daemon.Traffic{} }
 func (*readOnlyAPI) Password() checkup.Password                    { return checkup.Password{State: checkup.NoPassword} }

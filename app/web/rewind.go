@@ -8,16 +8,11 @@ import (
 	"slices"
 	"time"
 
-	"coffer/app/dismiss"
-	"coffer/backup/change"
-	"coffer/backup/choose"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
-	"coffer/daemon"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/config"
-	"coffer/machine"
 	"coffer/machine/catalog"
 )
 
@@ -117,7 +112,8 @@ func (w *Web) rewind(r *http.Request) (page, error) {
 	p := page{Name: "rewind", Title: "Take back " + folder.Name(), Body: v}
 	if err := v.preview(ctx, cat, id); err != nil {
 		v.Problem = explain(err)
-		if lost := errors.Is(err, errBackupExpired) || v.Problem.status == http.StatusServiceUnavailable; lost {
+		offline := v.Problem.status == http.StatusServiceUnavailable && !errors.Is(err, catalog.ErrPending)
+		if offline || errors.Is(err, errBackupExpired) {
 			v.Earlier = cat.EarlierHint(ctx, id, catalog.RestoreOptions{Path: folder.absolute(), Exact: !v.Missing, Missing: v.Missing})
 		}
 		p.Live = v.Problem.status == http.StatusServiceUnavailable
@@ -127,13 +123,8 @@ func (w *Web) rewind(r *http.Request) (page, error) {
 
 // preview selects the snapshot id and compares the folder with it.
 func (v *rewindView) preview(ctx context.Context, cat *catalog.Catalog, id string) error {
-	b, err := cat.ByID(id)
-	if err != nil {
-		return errBackupExpired
-	}
-	v.Backup = b.Snapshot
-
-	named, err := openCatalogAt(ctx, cat.Machine, b)
+	backup, named, err := openCatalogAt(ctx, cat, id)
+	v.Backup = backup
 	if err != nil {
 		return err
 	}
@@ -209,19 +200,26 @@ func (v *rewindView) SuggestedLink() string {
 	return ""
 }
 
-// openCatalogAt opens the catalog for restoring from the specific backup b, like "restore --at ID".
-func openCatalogAt(ctx context.Context, m *machine.Machine, b choose.Backup) (*catalog.Catalog, error) {
-	if b.Offline != "" {
-		text := fmt.Sprintf("This backup is on %q, which is not connected.", b.Offline)
-		return nil, &pageError{http.StatusServiceUnavailable, text,
-			advice.Say("Plug it in to continue.").Say(report.KeepUnpluggedAdvice)}
+// openCatalogAt opens the catalog for restoring from the backup in all that has the given ID, like "restore --at ID". It
+// returns that backup's snapshot if there is one, even with an error.
+func openCatalogAt(ctx context.Context, all *catalog.Catalog, id string) (*snapshot.Snapshot, *catalog.Catalog, error) {
+	b, err := all.ByID(id)
+	if err != nil {
+		return nil, nil, errBackupExpired
+	}
+	if l := all.ListingOf(b); l.Pending {
+		return b.Snapshot, nil, checkOnline(l)
+	} else if l.Offline {
+		why := offlineWith(l, "Then you can continue.")
+		why.Text = fmt.Sprintf("This backup is on %q, which is not connected.", b.Offline)
+		return b.Snapshot, nil, why
 	}
 
-	cat, err := catalog.Open(ctx, m, catalog.Query{UntilID: b.ID})
+	cat, err := catalog.Open(ctx, all.Machine, catalog.Query{UntilID: b.ID})
 	if errors.Is(err, snapshot.ErrNoSnapshot) {
-		return nil, errBackupExpired
+		err = errBackupExpired
 	}
-	return cat, err
+	return b.Snapshot, cat, err
 }
 
 // Precedes reports whether the chosen backup is the last one before an incident of the given kind.
@@ -272,33 +270,4 @@ func (*rewindView) List(icon, tone, one, many string, sets ...catalog.FileSet) f
 		list.Text = one
 	}
 	return list
-}
-
-// dismiss closes the ransomware alert of a source, because the user has encrypted the files on purpose.
-func (w *Web) dismiss(r *http.Request) error {
-	m := w.config.Machine()
-	source := r.FormValue("source")
-	if !slices.ContainsFunc(m.Alerts(), func(a change.Alert) bool { return a.Source == source }) {
-		return &pageError{http.StatusConflict, "This folder has no open alert.", nil}
-	}
-
-	if _, err := dismiss.Alert(m, source); err != nil {
-		return err
-	}
-	w.config.Publish(daemon.Event{Kind: daemon.Alerted, Result: "The ransomware alert for " + displayPath(source) + " was dismissed"})
-	return nil
-}
-
-// dismissReminder ends the reminder of the source in the form field "path", so that the backups from the attack can expire.
-func (w *Web) dismissReminder(r *http.Request) error {
-	source := r.FormValue("path")
-	existed, err := dismiss.Reminder(w.config.Machine(), source)
-	if err != nil {
-		return err
-	}
-	if !existed {
-		return &pageError{http.StatusConflict, "This folder has no reminder.", nil}
-	}
-	w.config.Publish(daemon.Event{Kind: daemon.Alerted, Result: "The reminder for " + displayPath(source) + " was dismissed"})
-	return nil
 }

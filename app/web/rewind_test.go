@@ -412,7 +412,7 @@ func TestRewindRefusals(t *testing.T) {
 
 	for field, status := range map[string]int{
 		"path=/etc": http.StatusNotFound, "path=": http.StatusBadRequest, "machine=other": http.StatusNotFound,
-		"mode=": http.StatusBadRequest, "backup=": http.StatusGone,
+		"mode=": http.StatusBadRequest,
 	} {
 		name, value, _ := strings.Cut(field, "=")
 		wrong := maps.Clone(form)
@@ -427,7 +427,11 @@ func TestRewindRefusals(t *testing.T) {
 	_, err = cat.Repository(b.Snapshot).Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{b.ID}})
 	testfiles.Must(t, err)
 
-	u.submit("/files/back", form, http.StatusGone)
+	for _, id := range []string{"", b.ID} {
+		form.Set("backup", id)
+		u.submitRewind(form)
+		u.checkText("Nothing was changed", "This backup no longer exists")
+	}
 	u.open(rewindLink("~", b.ID))
 	u.checkText("This backup no longer exists", `!name="mode"`, "Choose another time", "use the earlier one from")
 	testfiles.WantEqual(t, u.files(), before)
@@ -447,7 +451,8 @@ func TestRewindNeedsDisk(t *testing.T) {
 
 	u.reviewAttack()
 	u.checkText("which is not connected", "data-live", `!name="mode"`)
-	u.submit("/files/back", form, http.StatusServiceUnavailable)
+	u.submitRewind(form)
+	u.checkText("Nothing was changed", "which is not connected")
 }
 
 // Without the journal, as on a new machine, the timeline still finds an attack that several backups saw in parts.

@@ -142,7 +142,7 @@ func (w *wizard) addResult(v *screenView, f *frontend) {
 
 	r := resultOf(v.outcome, v.err)
 	r.CanLeave = w.mayLeave(v.screen)
-	r.Origin = w.origin.Section
+	r.Origin = w.task.origin.Section
 	if r.AutoLeave && r.Origin != "" {
 		r.Title = "Done"
 	}
@@ -199,6 +199,7 @@ func resultOf(outcome ask.Result, err error) result {
 		r.Icon = "problem"
 		r.Tone = "bad"
 		r.Failure = messageOf(err)
+		r.Failure.Hint = r.Failure.Hint.Or(systemRemedy(err))
 	}
 
 	// The flow did not finish, so demote its headline to a detail.
@@ -213,7 +214,7 @@ func messageOf(err error) *ask.Message {
 	if err == nil {
 		return nil
 	}
-	return &ask.Message{Tone: ask.Failure, Text: human.Sentence(err.Error()), Hint: machine.HintOf(err)}
+	return &ask.Message{Tone: ask.Failure, Text: human.Sentence(machine.ReasonOf(err)), Hint: machine.HintOf(err)}
 }
 
 // toneClass returns the CSS class for a message.

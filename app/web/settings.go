@@ -97,6 +97,11 @@ func folderNamed(st daemon.Status, name string) (f daemon.FolderStatus) {
 	return f
 }
 
+// OwnSchedules returns the folders that are not backed up at the general times.
+func (v settingsView) OwnSchedules() []config.Folder {
+	return slices.DeleteFunc(slices.Clone(v.Settings.Folders), func(f config.Folder) bool { return slices.Equal(f.Schedule, v.Settings.Schedule) })
+}
+
 // KeyProblems returns the reasons why the user's sheets or password may not open the backups.
 func (v settingsView) KeyProblems() problem.List {
 	return slices.DeleteFunc(slices.Clone(v.Status.Problems), func(p problem.Problem) bool {

@@ -334,6 +334,8 @@ func (s *fakeService) Catalog(ctx context.Context, host string) (*catalog.Catalo
 	return catalog.Open(ctx, s.Machine(), catalog.Query{Host: host, Wait: 10 * time.Second})
 }
 
+func (*fakeService) Listings() uint64 { return 0 }
+
 func (s *fakeService) Status() daemon.Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -58,7 +58,7 @@ func NewStandalone(ctx context.Context, c StandaloneConfig) *Standalone {
 		leave:  c.Leave,
 		onLeft: func() { end(errLeft) },
 
-		flow: c.Flow,
+		task: task{flow: c.Flow},
 	}
 	z.mayStart = z.checkFollowUpWindow
 	z.button = func(s screen, a action.Action) button { return z.followUpButton(c.FollowUps, s, a) }
@@ -79,7 +79,8 @@ func NewStandalone(ctx context.Context, c StandaloneConfig) *Standalone {
 		p := page{Name: "alone", Title: "Problem", Body: why}
 		z.access.render(rw, why.status, "frame.html", frameData{Page: p, URL: r.URL})
 	}
-	return &Standalone{access: z.access, Handler: z.access.protect(z.idle.trackActivity(newMux(routes, fail))), wizard: z}
+	views := z.idle.trackActivity(parseForm(newMux(routes, fail), fail))
+	return &Standalone{access: z.access, Handler: z.access.protect(views), wizard: z}
 }
 
 // followUpButton returns the button for a next step suggested after setup or recovery. The [Standalone] UI supports
@@ -113,7 +114,7 @@ func (w *wizard) startFollowUp(rw http.ResponseWriter, r *http.Request, offers [
 			return errNoPage
 		}
 		w.firstEnded.CompareAndSwap(nil, &s.endedAt)
-		if err := w.start(followUp(offer, s.outcome), origin{}); err != nil {
+		if err := w.start(task{flow: followUp(offer, s.outcome)}); err != nil {
 			return err
 		}
 	}

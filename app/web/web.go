@@ -70,6 +70,7 @@ type Web struct {
 	timelines *timelines
 	stopFlows context.CancelFunc
 
+	submissions  *submissions
 	vaultChecker *vaultChecker
 
 	folders       snapshot.FolderCache
@@ -88,6 +89,7 @@ func New(c Config) *Web {
 	ctx, cancel := context.WithCancel(context.Background())
 	w := &Web{config: c, log: c.Log, access: newAccess(c.Port, c.Log), stopFlows: cancel}
 	w.folderTimeout, w.searchTimeout = quickSearchTimeout, nameSearchTimeout
+	w.submissions = &submissions{ctx: ctx, running: make(map[formID]*submission)}
 	w.wizard = w.newWizard(ctx)
 	w.inventory = &inventory{ctx: ctx}
 	w.vaultChecker = &vaultChecker{ctx: ctx}
@@ -133,8 +135,10 @@ func (w *Web) routes() http.Handler {
 		"GET /files/back":       w.showSlow(w.rewind),
 		"POST /files/back":      w.do(w.startRewind, "/files/result"),
 		"GET /files/result":     w.result,
+		"POST /files/cancel":    w.do(w.cancelRestore, "/files/result"),
 		"POST /files/undo":      w.do(w.undo, "/files/result"),
 		"POST /dismiss":         w.do(w.dismiss, "/?done=dismissed"),
+		"POST /dismiss/deleted": w.do(w.dismissDeletion, "/?done=dismissed"),
 		"POST /dismiss/rewind":  w.do(w.dismissReminder, "/?done=released"),
 		"POST /dismiss/folder":  w.operate(acceptOmission(false), "Saved", "/?done=saved"),
 		"POST /dismiss/db":      w.operate(dismissAtPath(dismiss.LiveDatabase), "Saved", "/?done=saved"),
@@ -160,9 +164,9 @@ func (w *Web) routes() http.Handler {
 		"GET /photo/{id}":       w.photo,
 		"POST /notify":          w.do(w.testNotify, "/settings?done=told"),
 		"GET /folders/add":      w.show(w.chooseFolders),
-		"POST /folders/add":     w.operate(w.addFolders, "The folder will be backed up from now on", "/?done=folder"),
+		"POST /folders/add":     w.orShowForm(w.operate(w.addFolders, "The folder will be backed up from now on", "/?done=folder"), w.chooseFolders),
 		"GET /folders/exclude":  w.show(w.excludeForm),
-		"POST /folders/exclude": w.orShowForm(w.operate(replaceExclusions, "Saved", "/settings?done=saved"), w.excludeForm),
+		"POST /folders/exclude": w.orShowForm(w.operate(w.replaceExclusions, "Saved", "/settings?done=saved"), w.excludeForm),
 		"POST /folders/choose":  w.excludeSubfolder,
 		"POST /folders/remove":  w.operate(removeFolder, "The folder is no longer backed up", "/settings?done=stopped"),
 		"POST /flow/start":      w.startFlow,
@@ -172,25 +176,32 @@ func (w *Web) routes() http.Handler {
 		"/":                     func(http.ResponseWriter, *http.Request) error { return errNoPage },
 	}
 	maps.Copy(routes, w.wizard.routes())
-	return newMux(w.filterRoutes(routes), w.fail)
+	return parseForm(w.submissions.actOnce(newMux(w.filterRoutes(routes), w.fail)), w.fail)
 }
 
-// newMux returns an HTTP handler that dispatches requests to the given routes. If a request's form cannot be parsed
-// or its route returns an error, the handler passes the error to the callback.
+// newMux returns an HTTP handler that dispatches requests to the given routes. If a route returns an error, the handler
+// passes it to the callback.
 func newMux(routes map[string]handler, fail func(http.ResponseWriter, *http.Request, error)) http.Handler {
 	mux := http.NewServeMux()
 	for pattern, fn := range routes {
 		mux.HandleFunc(pattern, func(rw http.ResponseWriter, r *http.Request) {
-			if err := r.ParseForm(); err != nil {
-				fail(rw, r, &pageError{http.StatusBadRequest, human.Sentence(err.Error()), nil})
-				return
-			}
 			if err := fn(rw, r); err != nil {
 				fail(rw, r, err)
 			}
 		})
 	}
 	return mux
+}
+
+// parseForm wraps a handler so that the forms of its requests are parsed. It passes an error to the callback instead.
+func parseForm(next http.Handler, fail func(http.ResponseWriter, *http.Request, error)) http.Handler {
+	return http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
+		if err := r.ParseForm(); err != nil {
+			fail(rw, r, &pageError{http.StatusBadRequest, human.Sentence(err.Error()), lastResortHint})
+			return
+		}
+		next.ServeHTTP(rw, r)
+	})
 }
 
 // handler handles a request whose form has been parsed. A returned error is shown as an error page.
@@ -248,7 +259,7 @@ func (w *Web) orShowForm(submit handler, form func(*http.Request) (page, error))
 
 		p, err := form(r)
 		if err != nil {
-			return err
+			return failed // it matters more than why there is no form
 		}
 		why := explain(failed)
 		p.Problem = why

@@ -38,7 +38,7 @@ func readable() []string {
 }
 
 // writable are addresses that change something.
-var writable = []string{"/backup", "/pause", "/resume", "/eject", "/cleaned", "/settings", "/settings/phone", "/settings/mute", "/settings/off", "/notify", "/folders/add", "/folders/exclude", "/folders/choose", "/folders/remove", "/flow/start", "/flow", "/flow/again", "/flow/leave", "/files", "/files/undo", "/files/back", "/dismiss", "/dismiss/rewind", "/dismiss/folder", "/dismiss/cloud", "/dismiss/db", "/logout"}
+var writable = []string{"/backup", "/pause", "/resume", "/eject", "/cleaned", "/settings", "/settings/phone", "/settings/mute", "/settings/off", "/notify", "/folders/add", "/folders/exclude", "/folders/choose", "/folders/remove", "/flow/start", "/flow", "/flow/again", "/flow/leave", "/files", "/files/undo", "/files/cancel", "/dismiss/deleted", "/files/back", "/dismiss", "/dismiss/rewind", "/dismiss/folder", "/dismiss/cloud", "/dismiss/db", "/logout"}
 
 // TestHeaders: each answer tells the browser what it must not do. It never shows files from backups as pages.
 func TestHeaders(t *testing.T) {

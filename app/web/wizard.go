@@ -52,26 +52,47 @@ type wizard struct {
 	// button returns the button for an action on the last screen s.
 	button func(s screen, a action.Action) button
 
+	// submissions protects the buttons of the last screen. It is nil in a [Standalone], where they all start a flow.
+	submissions *submissions
+
 	// firstEnded is when the first flow of a [Standalone] ended. It is nil until the user starts a follow-up.
 	firstEnded atomic.Pointer[time.Time]
 
 	mu       sync.Mutex
-	flow     ask.Flow  // the last one that was started
-	origin   origin    // of that flow
+	task     task      // the last one that was started
 	frontend *frontend // nil before the first flow
 
 	resultShown bool  // a browser has shown the last screen
 	leaveErr    error // why leave has failed
 }
 
-// start runs flow in the background. If another flow is running, it does nothing and returns nil, so the user sees that
-// flow.
-func (w *wizard) start(flow ask.Flow, from origin) error {
+// task is a flow that the user has asked for.
+type task struct {
+	flow      ask.Flow
+	name, arg string // identify it; see [namedOffer]
+	title     string
+	origin    origin
+}
+
+// openTaskError means that a task cannot start, because another one has not ended.
+type openTaskError struct {
+	task   task
+	screen screen
+}
+
+func (e *openTaskError) Error() string { return "another task is still open" }
+
+// start runs t in the background, unless it is running already. If another task is, it returns an [openTaskError].
+func (w *wizard) start(t task) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.frontend != nil {
-		if s, _ := w.frontend.current(); !s.Ended {
+		switch s, _ := w.frontend.current(); {
+		case s.Ended:
+		case t.name == w.task.name && t.arg == w.task.arg:
 			return nil
+		default:
+			return &openTaskError{w.task, s}
 		}
 	}
 	if err := w.ctx.Err(); err != nil {
@@ -81,9 +102,8 @@ func (w *wizard) start(flow ask.Flow, from origin) error {
 		return err
 	}
 
-	w.flow = flow
-	w.origin = from
-	w.frontend = startFrontend(w.ctx, flow, w.idle, w.log)
+	w.task = t
+	w.frontend = startFrontend(w.ctx, t.flow, w.idle, w.log)
 	w.resultShown = false
 	w.leaveErr = nil
 	return nil
@@ -101,6 +121,19 @@ func (w *wizard) waiting() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.frontend != nil && !w.resultShown
+}
+
+// stopTimeout is how long a new task waits for the end of the one that it replaces.
+const stopTimeout = 10 * time.Second
+
+// stopAt cancels the flow if it still shows the screen id, and waits for it to end.
+func (w *wizard) stopAt(id string) {
+	if f := w.current(); f != nil && f.stop(id) {
+		select {
+		case <-f.ended:
+		case <-time.After(stopTimeout):
+		}
+	}
 }
 
 // interrupt cancels the flow, like Ctrl-C, and waits for it to end.
@@ -161,6 +194,9 @@ func (w *wizard) show(rw http.ResponseWriter, r *http.Request, f *frontend) erro
 	view := frameData{Page: page{Name: "wizard", Title: v.Title(), Body: v}, URL: r.URL}
 	if s.Ended {
 		view.button = func(a action.Action) button { return w.button(s, a) }
+	}
+	if w.submissions != nil {
+		view.once = w.submissions.field()
 	}
 	w.access.render(rw, http.StatusOK, "frame.html", view)
 	return nil
@@ -278,10 +314,10 @@ func readAnswer(form url.Values, s screen) (answer ask.Answer, entered draft, in
 func (w *wizard) restart(rw http.ResponseWriter, r *http.Request, f *frontend) error {
 	if s, _ := f.current(); s.Ended && s.ID == r.PostFormValue("id") {
 		w.mu.Lock()
-		flow, from := w.flow, w.origin
+		last := w.task
 		w.mu.Unlock()
 
-		if err := w.start(flow, from); err != nil {
+		if err := w.start(last); err != nil {
 			return err
 		}
 	}
@@ -302,7 +338,7 @@ func (w *wizard) leaveForBackups(rw http.ResponseWriter, r *http.Request, f *fro
 	link, err := w.leave(r.Context())
 	w.mu.Lock()
 	w.leaveErr = err
-	link = cmp.Or(w.origin.Link, link)
+	link = cmp.Or(w.task.origin.Link, link)
 	w.mu.Unlock()
 
 	switch {

@@ -360,6 +360,7 @@ func TestCancel(t *testing.T) {
 			if _, err := ask.Ask(ctx, f, yesOrNo("Try?")); err != nil {
 				return err
 			}
+			f.Progress(ask.Work{What: "Checking the password", Uninterruptible: true})
 			<-tried
 			if ctx.Err() != nil {
 				t.Error("the try was interrupted")
@@ -375,7 +376,7 @@ func TestCancel(t *testing.T) {
 
 		question := u.id()
 		u.answer("yes")
-		u.checkText("One moment", "!Cancel")
+		u.checkText("Checking the password", "!Cancel")
 		u.post("/flow", "stop", "1")
 		u.post("/flow", "id", question, "stop", "1")
 		close(tried)
@@ -418,7 +419,7 @@ func TestCancelWhileWaiting(t *testing.T) {
 		holder.Release()
 		time.Sleep(time.Second)
 		u.get("/flow")
-		u.checkText("One moment", "!Waiting", "!Cancel")
+		u.checkText("One moment", "!Waiting", "Cancel")
 	})
 }
 

@@ -31,8 +31,8 @@ type Ref struct {
 
 func refOf(s *snapshot.Snapshot) Ref { return Ref{ID: s.ID, Time: s.Time, Order: s.Order()} }
 
-// Deletion records that many files have disappeared from a source. It is a fact that requires no response, so it stays
-// listed for a week even if the files come back.
+// Deletion records that many files have disappeared from a source. It requires no response. It stays listed for a week, even
+// if the files come back, unless the user dismisses it.
 type Deletion struct {
 	Source  string
 	Path    string // the affected folder, written like the name of a source, such as "~/Photos"
@@ -270,6 +270,17 @@ func (j Journal) Dismiss(source string) (wasOpen bool, err error) {
 		r.closeAlert()
 	})
 	return wasOpen, err
+}
+
+// DismissDeletion forgets the mass deletion that followed the snapshot with the given ID, which can then expire. It reports
+// whether there was one.
+func (j Journal) DismissDeletion(source, beforeID string) (existed bool, err error) {
+	err = j.update(source, func(r *Record) {
+		n := len(r.Tallies)
+		r.Tallies = slices.DeleteFunc(r.Tallies, func(d deletionTally) bool { return d.Before.ID == beforeID })
+		existed = len(r.Tallies) < n
+	})
+	return existed, err
 }
 
 // Inherit makes this machine remember what a predecessor knew about the snapshot s, which has been restored here: its

@@ -30,6 +30,7 @@ import (
 	"coffer/internal/telemetry"
 	"coffer/keyring"
 	"coffer/machine"
+	"coffer/machine/catalog"
 	"coffer/machine/checkup"
 )
 
@@ -49,7 +50,8 @@ type service struct {
 	newWebUI    NewWebUI // nil: there is no web UI
 	webUIWanted chan struct{}
 	webUI       atomic.Pointer[WebUI] // nil while it has no port
-	catalog     atomic.Pointer[cachedCatalog]
+	catalogs    *catalog.Loader
+	listings    atomic.Uint64 // see [API.Listings]
 
 	reloading         sync.Mutex
 	loadedFingerprint atomic.Value // string: the state of the files when they were last read
@@ -170,6 +172,7 @@ func (s *service) run(ctx context.Context, hup <-chan os.Signal) error {
 	m.Objects = s.s3
 	s.Daemon = daemon.Start(ctx,
 		daemon.Config{Machine: m, Problems: s.problems, Metrics: telemetry.Prefix(s.metrics, "")})
+	s.catalogs = catalog.NewLoader(ctx, s.recordListing)
 	m.Log.Info("control socket", zap.String("path", c.Control))
 	s.systemd.Ready()
 

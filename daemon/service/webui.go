@@ -25,16 +25,13 @@ const (
 	webUIName        = "web UI"
 	webUIDrain       = 5 * time.Second  // time for running downloads when the service stops
 	webUIOpenTimeout = 10 * time.Second // time to open a port, which may be in use
-	// How long the web UI waits for a target before falling back to the local cache.
-	targetWait = 1500 * time.Millisecond
-	// How long a catalog is reused, so that the web UI waits for an unresponsive target only once.
-	catalogTTL = 5 * time.Second
 )
 
 // API is what the service offers to its web UI. Tests fake it to render every state.
 type API interface {
 	Machine() *machine.Machine                                          // with the current configuration
 	Catalog(ctx context.Context, host string) (*catalog.Catalog, error) // host "" is this machine
+	Listings() uint64                                                   // increases when a target has answered a call of Catalog, which may have returned by then
 	Status() daemon.Status
 	Traffic() daemon.Traffic        // of the S3 gateway
 	Password() checkup.Password     // does not contact the vault
@@ -162,31 +159,26 @@ func (s *service) Traffic() daemon.Traffic { return s.s3.Traffic() }
 func (s *service) Password() checkup.Password { return s.checks.Password(s.Machine()) }
 
 // CheckVault implements [API].
-func (s *service) CheckVault(ctx context.Context) { s.checks.CheckVault(ctx, s.Machine()) }
-
-// cachedCatalog is the catalog most recently requested by the web UI.
-type cachedCatalog struct {
-	host    string
-	seq     uint64 // of the newest event when the catalog was read
-	catalog *catalog.Catalog
+func (s *service) CheckVault(ctx context.Context) {
+	s.checks.CheckVault(ctx, s.Machine())
+	s.CheckProblems()
 }
 
-// Catalog returns the backups of the machine with the name host, or of this machine if host is "".
+// Catalog returns the backups of the machine with the name host, or of this machine if host is "". A target that is slow
+// to answer is listed from the local cache at first; see [catalog.Loader].
 func (s *service) Catalog(ctx context.Context, host string) (*catalog.Catalog, error) {
 	m := s.Machine()
-	seq := s.Status().Seq
 
-	// Reuse the last catalog for a few seconds, unless an event may have changed the backups.
-	if last := s.catalog.Load(); last != nil && last.host == host && last.seq == seq {
-		return last.catalog, nil
-	}
+	// Any event may have changed the backups.
+	cat, err := s.catalogs.Open(ctx, m, host, s.Status().Seq)
+	return cat, m.Targets()[0].Explain(err)
+}
 
-	cat, err := catalog.Open(ctx, m, catalog.Query{Host: host, Wait: targetWait})
-	if err != nil {
-		return nil, m.Targets()[0].Explain(err)
-	}
-	now := &cachedCatalog{host, seq, cat}
-	s.catalog.Store(now)
-	time.AfterFunc(catalogTTL, func() { s.catalog.CompareAndSwap(now, nil) })
-	return cat, nil
+// Listings implements [API].
+func (s *service) Listings() uint64 { return s.listings.Load() }
+
+// recordListing passes the result of listing a target on to the status and to the open pages.
+func (s *service) recordListing(t *machine.Target, err error) {
+	s.RecordContact(t.Name, err)
+	s.listings.Add(1)
 }

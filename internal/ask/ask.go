@@ -31,6 +31,9 @@ type Work struct {
 	Detail    string // figures such as the number of files; may be empty
 	Done, All int64  // All is 0 if the amount is unknown
 	Waiting   bool   // the flow only waits for another operation, which may take days
+
+	// Uninterruptible marks a try of the password, whose result would be lost if the user cancelled the flow.
+	Uninterruptible bool
 }
 
 // Flow is an interactive command.

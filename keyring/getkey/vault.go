@@ -232,7 +232,7 @@ func (d *Dialog) try(ctx context.Context, password string) ([]seal.Key, error) {
 		return nil, err
 	}
 
-	d.showProgress("Checking the password")
+	d.Frontend.Progress(ask.Work{What: "Checking the password", Uninterruptible: true})
 	got, err := d.Recovery.Try(context.WithoutCancel(ctx), password)
 	if err != nil {
 		return nil, err

@@ -5,13 +5,20 @@
 // stop of the Tab key. Inside it, the arrow keys move, and Space chooses.
 function choosing(form) {
   const boxes = (within) => [...within.querySelectorAll("input[name=pick]:enabled")];
-  const count = () => (form.querySelector("output").value = `${boxes(form).filter((b) => b.checked).length} chosen`);
+
+  // In a folder with several pages, this field stands for the items on all of them, until the user changes the choice.
+  const everything = form.querySelector("[name=all]") ?? { disabled: true };
+  const count = () => {
+    const ticked = boxes(form).filter((b) => b.checked).length;
+    form.querySelector("output").value = everything.disabled ? `${ticked} chosen` : `All ${everything.dataset.count} chosen`;
+  };
   let anchor = null;
   const set = (box, checked, range) => {
     const all = boxes(form);
     const ends = [all.indexOf(range && anchor ? anchor : box), all.indexOf(box)];
     for (const b of all.slice(Math.min(...ends), Math.max(...ends) + 1)) b.checked = checked;
     anchor = box;
+    everything.disabled = true;
     count();
   };
   form.addEventListener("click", (e) => {
@@ -22,6 +29,8 @@ function choosing(form) {
     set(box, !box.checked, e.shiftKey);
   });
   form.addEventListener("reset", () => {
+    everything.disabled = true;
+
     // The buttons for the chosen files disappear, and the focus must not disappear with them.
     if (!form.querySelector(".chosen :focus")) return;
     form.querySelector("li:has(:checked) a")?.focus();
@@ -29,7 +38,9 @@ function choosing(form) {
   for (const button of document.querySelectorAll("[data-all]")) {
     button.hidden = false;
     button.addEventListener("click", () => {
-      for (const b of boxes(form)) b.checked = !b.closest("details:not([open])");
+      everything.disabled = !everything.name;
+      const skipped = everything.disabled ? "details:not([open])" : "details";
+      for (const b of boxes(form)) b.checked = !b.closest(skipped);
       button.closest(".menu").open = false;
       form.querySelector(".chosen .put").focus();
       count();

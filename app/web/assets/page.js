@@ -42,6 +42,12 @@ function hold(e) {
 addEventListener("click", hold, true);
 addEventListener("auxclick", hold, true);
 
+// The second half of a double click may hit a button of the next page, which the server would take for a new request.
+addEventListener("click", (e) => {
+  const button = e.target.closest("button");
+  if (e.detail > 1 && button?.type === "submit" && button.form?.method === "post") e.preventDefault();
+}, true);
+
 // The HTML of the server is safe: all names are escaped, and the security policy forbids inline scripts.
 const unchanged = { createHTML: (html) => html, createScriptURL: (address) => address };
 const policy = window.trustedTypes ? trustedTypes.createPolicy("coffer", unchanged) : unchanged;
@@ -62,8 +68,10 @@ async function refresh() {
   const page = new DOMParser().parseFromString(policy.createHTML(await reply.text()), "text/html");
   if (ended || inUse()) return;
   if (!("live" in page.body.dataset)) return location.reload(); // what the view has waited for has happened
-  if (main.querySelector(".choose")) return; // a folder does not change while it waits
-  replaceView(main, page.getElementById("main"));
+
+  // A folder does not change while it waits, but the reason may.
+  if (main.querySelector(".choose")) document.getElementById("away")?.replaceWith(page.getElementById("away") ?? "");
+  else replaceView(main, page.getElementById("main"));
   for (const id of ["pulse", "count"]) document.getElementById(id)?.replaceWith(page.getElementById(id));
 }
 
@@ -183,20 +191,32 @@ addEventListener("keydown", (e) => {
   }
 });
 
-// Some views compare a whole folder with a backup. If the next one takes a while, say that the click has arrived.
+// Some views read the storage, or compare a whole folder with a backup. If the next one takes a while, say that the click has
+// arrived. The user can cancel the wait for a view, but not a form that has been sent.
 function announceSlow() {
   const notice = document.getElementById("slow");
+  const cancel = notice.querySelector("button");
+  if (!cancel) return; // the wizard has its own screens for waiting
   let timer = null;
-  const start = (e, selector) => {
-    if (e.ctrlKey || e.metaKey || e.shiftKey || !e.target.closest(selector)) return;
+  const start = (isView) => {
     clearTimeout(timer);
+    cancel.hidden = !isView;
     timer = setTimeout(() => (notice.hidden = false), 700);
   };
-  addEventListener("click", (e) => start(e, "a[data-slow]"));
-  addEventListener("submit", (e) => start(e, "form[data-slow]"));
-  addEventListener("pagehide", () => {
+  const end = () => {
     clearTimeout(timer);
     notice.hidden = true;
+  };
+  addEventListener("click", (e) => {
+    const link = e.target.closest(`a[data-slow], a[href^="${root}/files"]:not([href*="/download"], [target])`);
+    const staysOnPage = link?.hash && link.pathname + link.search === location.pathname + location.search;
+    if (link && !staysOnPage && !(e.defaultPrevented || e.ctrlKey || e.metaKey || e.shiftKey)) start(true);
+  });
+  addEventListener("submit", (e) => e.target.matches("[data-slow], [role=search]") && start(e.target.method === "get"));
+  addEventListener("pagehide", end);
+  cancel.addEventListener("click", () => {
+    window.stop();
+    end();
   });
 }
 announceSlow();

@@ -34,8 +34,7 @@ function acceptClicks() {
 }
 
 addEventListener("click", (e) => {
-  // The second half of a double click may hit the next screen, which has a valid ID.
-  if (e.detail > 1 && e.target.closest("button, .paper")) return e.preventDefault();
+  if (e.detail > 1 && e.target.closest(".paper")) return e.preventDefault();
 
   // The user comes back from the other tab with the paper, and can type at once.
   if (e.target.closest(".paper") && document.querySelectorAll(".paper").length === 1) fields[0]?.focus();
