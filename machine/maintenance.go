@@ -19,15 +19,14 @@ func (r *Repository) Select(ctx context.Context, o snapshot.ForgetOptions) (snap
 	return r.Forget(ctx, o)
 }
 
-// Expired returns the snapshots of the configured folders in repo that neither the policy keep nor [Machine.Pins] would
-// keep. An empty policy keeps everything.
-func (m *Machine) Expired(ctx context.Context, repo *Repository, keep snapshot.Retention) (expired []*snapshot.Snapshot, err error) {
-	if keep.Empty() {
-		return nil, nil
-	}
-
+// Expired returns the snapshots of the configured folders in repo that neither their policy nor [Machine.Pins] would keep.
+func (m *Machine) Expired(ctx context.Context, repo *Repository, policies config.Policies) (expired []*snapshot.Snapshot, err error) {
 	pins := m.Pins()
 	for _, f := range m.Settings.Folders {
+		keep := RetentionPolicy(policies.For(f.Name))
+		if keep.Empty() {
+			continue
+		}
 		selected, err := repo.Select(ctx, snapshot.ForgetOptions{Keep: keep, Source: f.Name, Pins: pins})
 		if err != nil {
 			return nil, err

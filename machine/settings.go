@@ -19,8 +19,9 @@ type SavedSettings struct {
 	Secrets  map[string]string `json:"secrets"`  // the files in SecretsFolder by name, except [Machine.AccessKeyFiles]
 	Targets  map[string]string `json:"targets"`  // IDs of the targets, by name
 
-	// KeepInForce is set while the retention policy in Settings is unconfirmed, so that a recovery does not confirm it.
-	KeepInForce *config.Keep `json:"keep_in_force,omitempty"`
+	// KeepInForce is set while a retention policy in Settings is unconfirmed, so that a recovery does not confirm it. It is also
+	// set if any source has its own policy, which other machines respect.
+	KeepInForce *config.Policies `json:"keep_in_force,omitempty"`
 }
 
 // settingsText returns the contents of the configuration file. If the file is missing or invalid, which would break a
@@ -39,14 +40,14 @@ func (m *Machine) settingsText() string {
 
 // exportSettings returns the JSON-encoded [SavedSettings] for a snapshot, skipping unreadable secrets. It returns nil
 // if the configuration is unreadable, because a backup without it is better than none.
-func (m *Machine) exportSettings(keepInForce config.Keep, withSecrets bool) []byte {
+func (m *Machine) exportSettings(keepInForce config.Policies, withSecrets bool) []byte {
 	text := m.settingsText()
 	if text == "" {
 		return nil
 	}
 
 	saved := SavedSettings{Settings: text, Secrets: make(map[string]string), Targets: make(map[string]string)}
-	if m.Settings.Keep.KeepsLess(keepInForce) {
+	if m.Settings.Keep.KeepsLess(keepInForce.Keep) || len(keepInForce.Sources) > 0 {
 		saved.KeepInForce = &keepInForce
 	}
 	for _, t := range m.targets {

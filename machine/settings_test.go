@@ -22,10 +22,10 @@ func TestExportValidSettings(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := m.exportSettings(m.Settings.Keep, false)
+	want := m.exportSettings(m.Settings.Policies(), false)
 	for _, text := range []string{"hots = 'x'", "host = 'no target'"} {
-		if err := os.WriteFile(file, []byte(text), 0o600); err != nil || !bytes.Equal(m.exportSettings(m.Settings.Keep, false), want) {
-			t.Errorf("got %s, %v", m.exportSettings(m.Settings.Keep, false), err)
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil || !bytes.Equal(m.exportSettings(m.Settings.Policies(), false), want) {
+			t.Errorf("got %s, %v", m.exportSettings(m.Settings.Policies(), false), err)
 		}
 	}
 }

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -18,6 +19,7 @@ import (
 
 func (c *cli) s3AddCommand() *cobra.Command {
 	var backup, noBackup, public, noPublic bool
+	var retention string
 	cmd := &cobra.Command{
 		Use:   "add NAME",
 		Short: "Create a bucket with an access key and a backup",
@@ -26,7 +28,9 @@ settings for your S3 client, including the secret key.
 
 The service backs up the bucket to all targets, so that you can get back objects that were deleted
 or overwritten. This second copy takes about the bucket's size on each target, including the one
-that stores the objects. Use --no-backup for a cache, or for another program's backups.
+that stores the objects, plus the deleted and overwritten objects that older backups still have. By
+default, monthly backups are kept forever. Use --retention for logs and other short-lived objects,
+and --no-backup for a cache or for another program's backups.
 
 The service must be running, and the S3 gateway is turned on if necessary. You can run the command
 again to see the settings, or to turn the backup on or off. The bucket, its key and its existing
@@ -34,7 +38,7 @@ backups are kept. That also works for a bucket that an S3 client has created.
 
 Nothing in a bucket is public unless you allow it with --public-reads. Its clients can then publish
 objects with the ACL public-read or a bucket policy. --no-public-reads makes them all private again.`,
-		Example: "  coffer s3 add photos\n  coffer s3 add build-cache --no-backup",
+		Example: "  coffer s3 add photos\n  coffer s3 add logs --retention 7d\n  coffer s3 add build-cache --no-backup",
 		Args:    argCount(1, 1),
 		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
 			choice := gateway.BackupIfNew
@@ -43,12 +47,14 @@ objects with the ACL public-read or a bucket policy. --no-public-reads makes the
 			} else if noBackup {
 				choice = gateway.BackupOff
 			}
-			return c.s3Add(ctx, m, args[0], choice, publicChoice(public, noPublic))
+			return c.s3Add(ctx, m, args[0], choice, retention, publicChoice(public, noPublic))
 		}),
 	}
 	cmd.Flags().BoolVar(&backup, "backup", false, "back up the bucket (the default for a new one)")
 	cmd.Flags().BoolVar(&noBackup, "no-backup", false, "do not back up the bucket, and keep only one copy")
+	cmd.Flags().StringVar(&retention, "retention", "", "keep deleted and overwritten objects in the backups for this `TIME`, or \"all\" or \"default\"")
 	cmd.MarkFlagsMutuallyExclusive("backup", "no-backup")
+	cmd.MarkFlagsMutuallyExclusive("retention", "no-backup")
 	cmd.Flags().BoolVar(&public, "public-reads", false, "let the bucket's clients publish objects for anyone to read")
 	cmd.Flags().BoolVar(&noPublic, "no-public-reads", false, "make all objects private (the default for a new bucket)")
 	cmd.MarkFlagsMutuallyExclusive("public-reads", "no-public-reads")
@@ -63,9 +69,9 @@ type s3AddResult struct {
 }
 
 // s3Add creates a bucket, and prints the settings that an S3 client needs to use it.
-func (c *cli) s3Add(ctx context.Context, m *machine.Machine, name string, backup gateway.BackupChoice, public *bool) error {
+func (c *cli) s3Add(ctx context.Context, m *machine.Machine, name string, backup gateway.BackupChoice, retention string, public *bool) error {
 	// Changing only the public reads of an existing bucket neither creates a key nor prints a secret.
-	if public != nil && backup == gateway.BackupIfNew {
+	if public != nil && backup == gateway.BackupIfNew && retention == "" {
 		if _, err := gateway.Options(ctx, m, name); err == nil {
 			if err := c.s3SetPublicReads(ctx, m, name, public); err != nil {
 				return err
@@ -74,7 +80,7 @@ func (c *cli) s3Add(ctx context.Context, m *machine.Machine, name string, backup
 		}
 	}
 
-	m, err := gateway.AddBucket(ctx, c.session, m, name, backup)
+	m, err := gateway.AddBucketWithRetention(ctx, c.session, m, name, backup, retention)
 	if err != nil {
 		return err
 	}
@@ -130,8 +136,16 @@ func (c *cli) describeBucketBackup(m *machine.Machine, name string) {
 		targets = append(targets, strconv.Quote(t.Name))
 	}
 	home := m.Settings.S3.Target
-	c.printText("  It is backed up to %s every few minutes.", human.And(targets))
-	c.printText("  With this second copy, it takes about twice its size at %q.", home)
+	source := m.Settings.Folders[slices.IndexFunc(m.Settings.Folders, func(f config.Folder) bool { return f.Bucket == name })]
+	inForce := m.PoliciesInForce().For(source.Name)
+	c.printText("  Its changes are backed up to %s within a few minutes.", human.And(targets))
+	c.printText("  It then takes twice its size at %q, plus the deleted and overwritten objects in older backups.", home)
+	c.printText("  These keep %s.", inForce.Describe())
+	if wanted := m.Settings.Policies().For(source.Name); wanted.KeepsLess(inForce) {
+		c.note("! To keep only %s, confirm the deletion: %s", wanted, action.ConfirmKeep)
+	} else if !source.HasOwnKeep() {
+		c.note("  For short-lived objects, such as logs: %s --retention 7d", action.AddBucket.For(name))
+	}
 	c.note("  To do without the backup: %s", action.SkipBucketBackup.For(name))
 	if len(targets) == 1 {
 		c.note("! If %q is lost, the bucket and its backups are lost together.", home)

@@ -266,16 +266,6 @@ func pruneNow(
 	return freed, nil
 }
 
-// retentionOptions returns the options that select by m's retention policy on the snapshots of host, or on
-// those of m if host is empty. If the Keep field of the result is empty, no snapshot expires.
-func retentionOptions(ctx context.Context, m *machine.Machine, repo *machine.Repository, host string) (snapshot.ForgetOptions, error) {
-	keep, err := m.Retention(ctx, repo)
-	if err != nil {
-		return snapshot.ForgetOptions{}, repo.Explain(err)
-	}
-	return snapshot.ForgetOptions{Keep: keep, Host: host, Pins: m.Pins()}, nil
-}
-
 // unforget brings back the deleted snapshots with the given IDs, or without IDs those that someone else has deleted.
 func unforget(ctx context.Context, s *op.Session, t *machine.Target, repo *machine.Repository, ids []string) error {
 	lock, err := s.LockTarget(ctx, t, "the undoing of a deletion")
@@ -316,8 +306,11 @@ func forgetInRepo(
 	selection := snapshot.ForgetOptions{IDs: ids}
 	if len(ids) == 0 {
 		var err error
-		if selection, err = retentionOptions(ctx, t.Machine, repo, o.From.Host); err != nil || selection.Keep.Empty() {
-			return err
+		if selection, err = t.Machine.ExpiryOptions(ctx, repo, o.From.Host); err != nil {
+			return repo.Explain(err)
+		}
+		if !selection.HasPolicy() {
+			return nil
 		}
 	}
 	report, err := repo.Select(ctx, selection)
@@ -372,9 +365,12 @@ func expireInRepo(
 		m = lock.Machine()
 	}
 
-	retention, err := retentionOptions(ctx, m, repo, "")
-	if err != nil || retention.Keep.Empty() {
-		return err
+	retention, err := m.ExpiryOptions(ctx, repo, "")
+	if err != nil {
+		return repo.Explain(err)
+	}
+	if !retention.HasPolicy() {
+		return nil
 	}
 	all, err := repo.Select(ctx, retention)
 	if err != nil {
@@ -382,7 +378,7 @@ func expireInRepo(
 	}
 
 	// Like the service, leave the folders alone that are no longer in the settings, since nothing pins their snapshots.
-	expired, err := m.Expired(ctx, repo, retention.Keep)
+	expired, err := m.ExpiredByPolicy(ctx, repo)
 	if err == nil && !o.DryRun {
 		expired, err = lock.Delete(ctx, repo, expired)
 	}

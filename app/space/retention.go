@@ -15,7 +15,7 @@ import (
 	"coffer/machine"
 )
 
-// ConfirmKeep puts a retention policy that keeps less than the previous one into force. It shows what that will delete,
+// ConfirmKeep puts the retention policies that keep less than the previous ones into force. It shows what that will delete,
 // and asks unless yes is set. The snapshots expire with the next prune.
 func ConfirmKeep(ctx context.Context, s *op.Session, m *machine.Machine, yes bool) error {
 	if m.Settings.IgnoresKeep() {
@@ -27,14 +27,20 @@ func ConfirmKeep(ctx context.Context, s *op.Session, m *machine.Machine, yes boo
 	for _, t := range m.Targets() {
 		effects = append(effects, describeNewlyExpired(ctx, t))
 	}
-	keep := m.Settings.Keep
-	if !m.KeepNeedsConfirmation() {
-		s.Say("There is nothing to confirm. coffer keeps %s.", keep.Describe())
+	reductions := m.UnconfirmedReductions()
+	if len(reductions) == 0 {
+		s.Say("There is nothing to confirm. coffer keeps %s.", m.Settings.Keep.Describe())
 		return nil
 	}
 
-	lines := append([]string{"So far: " + m.KeepInForce().Describe() + ".", "From now on: " + keep.Describe() + "."}, effects...)
-	if err := askToKeepLess(ctx, s, lines, yes); err != nil {
+	var lines []string
+	for _, r := range reductions {
+		if r.Source != "" {
+			lines = append(lines, "For "+r.Source+":")
+		}
+		lines = append(lines, "So far: "+r.From.Describe()+".", "From now on: "+r.To.Describe()+".")
+	}
+	if err := askToKeepLess(ctx, s, append(lines, effects...), yes); err != nil {
 		return err
 	}
 
@@ -42,10 +48,16 @@ func ConfirmKeep(ctx context.Context, s *op.Session, m *machine.Machine, yes boo
 	if err := s.ReloadService(ctx, m.Settings); err != nil {
 		return err
 	}
-	if err := m.ConfirmKeep(keep); err != nil {
+	if err := m.ConfirmReductions(reductions...); err != nil {
 		return err
 	}
-	s.Done("coffer now keeps %s.", keep.Describe())
+	for _, r := range reductions {
+		if r.Source == "" {
+			s.Done("coffer now keeps %s.", r.To.Describe())
+		} else {
+			s.Done("For %s, coffer now keeps %s.", r.Source, r.To.Describe())
+		}
+	}
 	return nil
 }
 
@@ -92,7 +104,7 @@ func newlyExpired(ctx context.Context, t *machine.Target) (all []*snapshot.Snaps
 		if _, err := m.Retention(ctx, repo); err != nil {
 			return nil, err
 		}
-		expired, err := m.Expired(ctx, repo, machine.RetentionPolicy(m.Settings.Keep))
+		expired, err := m.Expired(ctx, repo, m.Settings.Policies())
 		if err == nil {
 			expired, err = filterUnexpired(ctx, m, repo, expired)
 		}

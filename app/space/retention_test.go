@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"coffer/app/cli"
+	"coffer/internal/config"
+	"coffer/machine"
 	"coffer/machine/checkup"
 	"coffer/test/clitest"
 	"coffer/test/need"
@@ -154,5 +156,51 @@ func TestUpgradeKeepsPolicyInUse(t *testing.T) {
 			p.Check(lose(filepath.Join(p.Settings().StateDir, "keep.json")))
 			p.wantAfterForget(false)
 		})
+	}
+}
+
+// setOwnKeep gives the only folder its own retention policy, and sets the common one unless that is empty.
+func (u historyUser) setOwnKeep(own, common string) {
+	u.Write(settingsFile, u.settings+"\n[keep]\n"+common+"\n")
+	keep, err := config.ParseKeep(own)
+	u.Check(err)
+	u.Check(config.Edit(u.Path(settingsFile), func(s *config.Settings) { s.Folders[0].Keep = keep }))
+}
+
+func TestOwnPolicyNeedsConfirmation(t *testing.T) {
+	need.Slow(t)
+	p := withHistory(t)
+	p.setOwnKeep("1d", "")
+	p.saveChange("with a shorter policy")
+	p.WantIncomplete("The new retention policy of ~/files keeps less", "config", "test")
+	p.wantAfterForget(true)
+
+	// Its own policy protects the folder from a shorter common one, here and on another computer.
+	p.setOwnKeep("all", `within = "1d"`)
+	p.Coffer(cli.ExitOK, "config", "confirm", "--yes")
+	p.saveChange("keeping everything")
+	p.wantAfterForget(true)
+	m := p.Open()
+	repos, err := m.Targets()[0].Repositories().Writable(t.Context())
+	p.Check(err)
+	repo := repos[0]
+	other := *m.Settings
+	other.Folders, other.StateDir = nil, t.TempDir()
+	stranger := &machine.Machine{Settings: &other, Log: m.Log}
+	p.Check(stranger.ConfirmKeep(other.Keep))
+	o, err := stranger.ExpiryOptions(t.Context(), repo, m.Settings.Host)
+	p.Check(err)
+	if selected, err := repo.Select(t.Context(), o); err != nil || len(selected.Removed) > 0 || o.Keep.Empty() {
+		t.Errorf("another computer would delete %d snapshots with %+v: %v", len(selected.Removed), o, err)
+	}
+
+	// Removing it is a change like any other.
+	p.setOwnKeep("default", `within = "1d"`)
+	p.saveChange("without its own policy")
+	p.wantAfterForget(true)
+	p.WantOutput("For ~/files, coffer now keeps everything for 24 hours", cli.ExitOK, "config", "confirm", "--yes")
+	p.wantAfterForget(false)
+	if m := p.Open(); m.KeepNeedsConfirmation() {
+		t.Errorf("still unconfirmed: %+v", m.UnconfirmedReductions())
 	}
 }

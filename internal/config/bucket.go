@@ -1,9 +1,33 @@
 package config
 
 import (
+	"os"
 	"path"
+	"path/filepath"
 	"slices"
+	"strings"
 )
+
+// BucketsDir is the directory in which the backups show buckets by default.
+const BucketsDir = "/s3"
+
+// BucketAt returns the bucket of the S3 gateway that an absolute path lies in, and the path within that bucket, with a leading
+// slash. The bucket need neither exist nor be backed up. s must be complete.
+func (s *Settings) BucketAt(file string) (f Folder, name string, ok bool) {
+	for _, f := range s.Folders {
+		if rel, err := filepath.Rel(f.Path, file); f.Bucket != "" && err == nil && filepath.IsLocal(rel) {
+			return f, path.Join("/", filepath.ToSlash(rel)), true
+		}
+	}
+
+	rest, inBuckets := strings.CutPrefix(filepath.ToSlash(file), BucketsDir+"/")
+	if _, err := os.Lstat(BucketsDir); !inBuckets || s.S3.Listen == "" || err == nil {
+		return Folder{}, "", false
+	}
+	bucket, name, _ := strings.Cut(rest, "/")
+	top := BucketsDir + "/" + bucket
+	return Folder{Name: top, Path: top, Bucket: bucket}, "/" + name, true
+}
 
 // A bucket of the S3 gateway is backed up if it has a [Folder], and otherwise declined if it matches [S3.NoBackup]. For any
 // other bucket, the user has not chosen yet.

@@ -32,7 +32,7 @@ type Folder struct {
 	ScanOnly       bool     `toml:"scan_only,omitempty"`           // do not watch for changes: for network file systems, and for more folders than the system can watch
 	Quiet          Duration `toml:"quiet,omitempty"`               // back up a file when it has not changed for this time; default 5s
 	MaxWait        Duration `toml:"-"`                             // longest delay for a file that keeps changing; derived from Quiet
-	Scan           Duration `toml:"scan,omitempty"`                // interval of full scans; default 1h, at least 1m
+	Scan           Duration `toml:"scan,omitempty"`                // interval of full scans; default 1h, or 1d for a bucket; at least 1m
 	PingFile       string   `toml:"ping_file,omitempty"`           // file (0600) with the address of a dead man's switch, such as healthchecks.io
 	AllowUnmounted bool     `toml:"allow_unmounted,omitempty"`     // also back up if the folder is suddenly empty or not a mount point any more
 	AllowOmitted   []string `toml:"allow_not_backed_up,omitempty"` // do not ask about missing data at or below these paths, which are absolute or relative to Path
@@ -40,6 +40,8 @@ type Folder struct {
 
 	// AllowLiveDatabases lists paths, relative to Path, at or below which running database servers need no dump.
 	AllowLiveDatabases []string `toml:"allow_live_databases,omitempty"`
+
+	Keep Keep `toml:"keep,omitempty"` // the retention policy of this source, which replaces Settings.Keep
 }
 
 // OnDisk reports whether f.Path is a real file or directory. For a backup of a bucket or of a command's output, the
@@ -75,11 +77,14 @@ func FolderName(path string) string {
 // complete applies the folder's defaults and records validation errors in d. Field names in errors get the given
 // prefix, such as "folder[1].". The map tracks the folders seen so far, to detect duplicates.
 func (f *Folder) complete(d *document, at string, schedule []string, names map[string]bool) {
-	// A bucket cannot be watched for changes, so it is scanned more often than a folder.
 	if f.Bucket != "" {
-		f.Path = cmp.Or(f.Path, "/s3/"+f.Bucket)
-		f.Scan = cmp.Or(f.Scan, Duration(5*time.Minute))
-		f.ScanOnly = true
+		f.Path = cmp.Or(f.Path, BucketsDir+"/"+f.Bucket)
+
+		// The gateway reports every change, so full scans are only a safeguard.
+		if f.ScanOnly {
+			f.Scan = cmp.Or(f.Scan, Duration(5*time.Minute))
+		}
+		f.Scan = cmp.Or(f.Scan, Duration(day))
 		if len(f.Command) > 0 {
 			d.fail(at+"bucket", "set either bucket or command, not both")
 		}
@@ -108,6 +113,9 @@ func (f *Folder) complete(d *document, at string, schedule []string, names map[s
 	}
 	d.expandPath(at+"read_from", &f.ReadFrom)
 
+	if f.HasOwnKeep() {
+		f.Keep.complete(d, at)
+	}
 	f.completeTimes(d, at, schedule)
 	d.expandPath(at+"ping_file", &f.PingFile)
 }

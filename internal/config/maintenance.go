@@ -64,12 +64,12 @@ func (k Keep) Union(other Keep) Keep {
 	}
 }
 
-// complete validates the retention policy, and applies [Keep.OrDefault].
-func (k *Keep) complete(d *document) {
+// complete validates the retention policy, and applies [Keep.OrDefault]. Field names in errors get the given prefix.
+func (k *Keep) complete(d *document, at string) {
 	counts := map[string]int{"hourly": k.HourlyDays(), "daily": k.Daily, "weekly": k.Weekly, "monthly": k.Monthly}
 	for name, n := range counts {
 		if n < 0 {
-			d.fail("keep."+name, "%d is not a number of backups", n)
+			d.fail(at+"keep."+name, "%d is not a number of backups", n)
 		}
 	}
 	*k = k.OrDefault()

@@ -32,7 +32,11 @@ func ImportSaved(text string) (Saved, error) {
 	}
 
 	// The decoder reports the keys of an inline keep = {...} without the table name.
-	var written struct{ Keep map[string]any }
+	type table struct{ Keep map[string]any }
+	var written struct {
+		Keep   map[string]any
+		Folder []table
+	}
 	if err := toml.Unmarshal([]byte(s.Text), &written); err != nil {
 		return Saved{}, err
 	}
@@ -40,12 +44,19 @@ func ImportSaved(text string) (Saved, error) {
 		if written.Keep[name] != nil {
 			s.Skipped[i] = "keep." + name
 		}
+		rule, inFolder := strings.CutPrefix(name, "folder.")
+		if inFolder && slices.ContainsFunc(written.Folder, func(f table) bool { return f.Keep[rule] != nil }) {
+			s.Skipped[i] = "folder.keep." + rule
+		}
 	}
 
 	slices.Sort(s.Skipped)
 	s.Skipped = slices.Compact(s.Skipped)
 	if slices.ContainsFunc(s.Skipped, IsKeepSetting) {
 		s.Settings.Keep = Keep{All: true}
+		for i := range s.Settings.Folders {
+			s.Settings.Folders[i].Keep = Keep{}
+		}
 	}
 	return s, nil
 }

@@ -172,7 +172,7 @@ func (s *Settings) complete(d *document) {
 	if _, err := calendar.Parse(s.Schedule); err != nil {
 		d.fail("schedule", "%w", err)
 	}
-	s.Keep.complete(d)
+	s.Keep.complete(d, "")
 	s.Keep.All = s.Keep.All || s.IgnoresKeep()
 	s.completeFolders(d)
 

@@ -29,16 +29,22 @@ func IgnoredSettings(s *config.Settings) (found problem.List) {
 
 func ignoredSettings(m *machine.Machine) problem.List { return IgnoredSettings(m.Settings) }
 
-// UnconfirmedKeep reports a retention policy that does not apply yet, because it keeps less than the previous one.
-func UnconfirmedKeep(m *machine.Machine) problem.List {
-	if !m.KeepNeedsConfirmation() {
-		return nil
+// UnconfirmedKeep reports each retention policy that does not apply yet, because it keeps less than the previous one.
+func UnconfirmedKeep(m *machine.Machine) (found problem.List) {
+	for _, r := range m.UnconfirmedReductions() {
+		policy, table := "The new retention policy", "[keep]"
+		if r.Source != "" {
+			policy, table = policy+" of "+r.Source, "[folder.keep]"
+		}
+		found = append(found, problem.Problem{
+			Kind:     KindRetention,
+			Severity: problem.Warning,
+			Text:     fmt.Sprintf("%s keeps less: %s. Until you confirm it, coffer keeps %s.", policy, r.To.Describe(), r.From.Describe()),
+			Hint:     advice.Do("If that is what you want", action.ConfirmKeep).Do("Otherwise, correct "+table, action.EditSettings),
+		})
+		if r.Source != "" {
+			found.SetSubject(r.Source)
+		}
 	}
-	return problem.List{{
-		Kind:     KindRetention,
-		Severity: problem.Warning,
-		Text: fmt.Sprintf("The new retention policy keeps less: %s. Until you confirm it, coffer keeps %s.",
-			m.Settings.Keep.Describe(), m.KeepInForce().Describe()),
-		Hint: advice.Do("If that is what you want", action.ConfirmKeep).Do("Otherwise, correct [keep]", action.EditSettings),
-	}}
+	return found
 }

@@ -207,12 +207,15 @@ func (an *analyzer) expired(ctx context.Context) error {
 // byAge suggests deleting the snapshots that would expire under each of two stricter retention policies.
 func (an *analyzer) byAge(ctx context.Context) error {
 	m := an.target.Machine
-	withoutHourly := machine.RetentionPolicy(m.KeepInForce())
-	withoutHourly.Hourly = 0
+	inForce := m.PoliciesInForce()
+	withoutHourly := config.Policies{Keep: inForce.WithHourly(new(0))}
+	for source, own := range inForce.Sources {
+		withoutHourly = withoutHourly.With(source, own.WithHourly(new(0)))
+	}
 
-	policies := map[Kind]snapshot.Retention{
+	policies := map[Kind]config.Policies{
 		Hourly: withoutHourly,
-		Old:    {Hourly: config.PromisedDays, Within: config.PromisedDays * 24 * time.Hour},
+		Old:    {Hourly: new(config.PromisedDays), Within: config.Duration(config.PromisedDays * 24 * time.Hour)},
 	}
 	for _, kind := range []Kind{Hourly, Old} {
 		expired, err := m.Expired(ctx, an.repo, policies[kind])

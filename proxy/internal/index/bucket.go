@@ -24,6 +24,8 @@ type BucketOptions struct {
 	ObjectLock bool `cbor:"1,keyasint,omitempty" json:"object_lock,omitzero"` // clients may enable Object Lock
 
 	PublicReads bool `cbor:"3,keyasint,omitempty" json:"public_reads,omitzero"` // clients may let anyone read objects
+
+	Retention string `cbor:"5,keyasint,omitempty" json:"retention,omitzero"` // of its backups, as "coffer s3 add" takes it
 }
 
 // Marshal encodes b for storage in the backend.
