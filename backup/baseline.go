@@ -2,7 +2,6 @@ package backup
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"path/filepath"
 	"reflect"
@@ -33,9 +32,6 @@ type Baseline struct {
 	coverage   scan.Coverage
 }
 
-// errNeedsFullScan means that the result of a partial scan must not be published.
-var errNeedsFullScan = errors.New("the whole source must be scanned")
-
 // touchedPaths returns the paths to rescan, or nil if a full scan is needed. All other paths are copied from the parent
 // snapshot. That is safe only if the parent matches the [Baseline], no stored data has been lost since, and the rules
 // for selecting files are unchanged.
@@ -48,7 +44,7 @@ func (r *run) touchedPaths() []string {
 	// Untouched directories are not read, so the repository must still have all their data.
 	sameParent := r.parent != nil && r.parent.ID == b.snapshot && !r.parent.SingleFile
 	nothingLost := b.store.Value() == r.repo.Store && b.packLosses == r.packLosses && r.publisher.LostPacks == 0
-	if !sameParent || !nothingLost || !reflect.DeepEqual(b.filter, r.options.filterOptions()) {
+	if !sameParent || !nothingLost || !reflect.DeepEqual(b.filter, r.options.filterRules()) {
 		return nil
 	}
 
@@ -60,7 +56,9 @@ func (r *run) touchedPaths() []string {
 	// The result must be non-nil even if nothing was touched. A path outside the source forces a full scan.
 	paths := []string{}
 	for _, path := range r.options.Touched {
-		path = filepath.ToSlash(path)
+		if r.options.Files == nil {
+			path = filepath.ToSlash(path)
+		}
 		if !strings.HasPrefix(path, strings.TrimSuffix(r.options.Path, "/")+"/") {
 			return nil
 		}
@@ -76,8 +74,15 @@ func (r *run) touchedPaths() []string {
 	return paths
 }
 
+// filterRules returns [BackupOptions.filterOptions] without the open source, which differs in each backup and holds its listing.
+func (o *BackupOptions) filterRules() scan.Options {
+	rules := o.filterOptions()
+	rules.Files = nil
+	return rules
+}
+
 // findChanges records in r which paths have changed since the parent snapshot. If only some paths were scanned, it also
-// extends res to cover the whole source, or returns errNeedsFullScan if it cannot.
+// extends res to cover the whole source, or returns [scan.ErrNeedsFullScan] if it cannot.
 func (r *run) findChanges(ctx context.Context, res *scan.Result) error {
 	// Until more is known, the whole source counts as changed.
 	r.changed = []string{r.options.Path}
@@ -85,7 +90,12 @@ func (r *run) findChanges(ctx context.Context, res *scan.Result) error {
 		return nil
 	}
 
+	// The comparison could load all of a huge directory, only to repeat what an object store has reported itself.
 	partial := r.touched != nil
+	if r.options.ObjectStore && !partial {
+		return nil
+	}
+
 	difference, err := res.Diff(ctx, &r.parent.Root, partial)
 	if err != nil {
 		r.repo.Log.Warn("cannot list the changes since the last backup", zap.Error(err))
@@ -98,7 +108,7 @@ func (r *run) findChanges(ctx context.Context, res *scan.Result) error {
 
 	// A change to a hard-linked file affects its other names too, but they get no events.
 	if err != nil || difference.Linked {
-		return errNeedsFullScan
+		return scan.ErrNeedsFullScan
 	}
 	r.addUntouched(res, difference.Totals)
 	return nil
@@ -152,11 +162,6 @@ func (r *run) updateBaseline(s *snapshot.Snapshot, rep *report.Report, err error
 
 	*b = Baseline{Partial: r.touched != nil, Changed: r.changed}
 
-	// Only folders on disk have partial scans, and remembering another source would keep its listing in memory.
-	if r.options.Files != nil {
-		return
-	}
-
 	// A partial scan inherits the problems of untouched files from these lists, so they must not be truncated.
 	listsAll := max(len(rep.Failed), len(rep.Warnings)) < report.MaxListed
 	if err != nil || !listsAll {
@@ -167,6 +172,6 @@ func (r *run) updateBaseline(s *snapshot.Snapshot, rep *report.Report, err error
 	b.coverage = r.coverage
 	b.store = weak.Make(r.repo.Store)
 	b.packLosses = r.packLosses
-	b.filter = r.options.filterOptions()
+	b.filter = r.options.filterRules()
 	b.problems = report.Report{Failed: rep.Failed, Warnings: rep.Warnings, Busy: rep.Busy, InCloud: rep.InCloud}
 }

@@ -93,6 +93,7 @@ func (d debounce) busy() bool { return d.doublings > 1 }
 // changeQueue are the changes that a job has not saved yet.
 type changeQueue struct {
 	minDelay, maxWait, scanInterval time.Duration // from the settings of the folder
+	together                        bool          // a backup takes all changes, maxWait after the first; see bucketwatch.go
 
 	pending    map[string]debounce
 	recent     map[string]debounce // paths that may still be busy
@@ -106,6 +107,7 @@ func newChangeQueue(f config.Folder) changeQueue {
 		minDelay:     time.Duration(f.Quiet),
 		maxWait:      time.Duration(f.MaxWait),
 		scanInterval: time.Duration(f.Scan),
+		together:     f.Bucket != "",
 		pending:      make(map[string]debounce),
 		recent:       make(map[string]debounce),
 		extraPaths:   make(map[string]struct{}),
@@ -190,6 +192,10 @@ func (c *changeQueue) withoutPendingSince(paths []string, start time.Time) []str
 //   - Its backoff has reset (see [debounce]).
 //   - Its oldest change is older than both maxWait and the delay, which covers a path that never stops changing.
 func (c *changeQueue) dueAt(path string, p debounce) time.Time {
+	if c.together {
+		return p.first.Add(c.maxWait)
+	}
+
 	// Unknown changes wait at most maxWait, because they may include a document that the user has just saved.
 	longest := c.scanInterval
 	if path == unknownPath {
@@ -256,7 +262,7 @@ func (c *changeQueue) due() time.Time {
 // one snapshot.
 func (c *changeQueue) includes(path string, now time.Time) bool {
 	p, isPending := c.pending[path]
-	return isPending && !c.dueAt(path, p).After(now.Add(c.minDelay))
+	return isPending && (c.together || !c.dueAt(path, p).After(now.Add(c.minDelay)))
 }
 
 // needsScan reports whether the next backup must scan the whole folder because something has changed at an unknown
@@ -289,6 +295,7 @@ func (c *changeQueue) take(now time.Time, full bool) (taken changeQueue, extraPa
 	maps.DeleteFunc(c.recent, func(_ string, p debounce) bool { return !now.Before(p.backoffResetAt()) })
 
 	taken = changeQueue{minDelay: c.minDelay, maxWait: c.maxWait, scanInterval: c.scanInterval, pending: make(map[string]debounce)}
+	taken.together = c.together
 	taken.limiter = c.limiter
 	cause, quick := c.rateLimitedTrigger(now)
 	c.limiter = c.limiter.decayed(now)

@@ -49,7 +49,9 @@ func newFolder(d *Daemon, c folderPlan) *folder {
 	f.schedule, _ = calendar.Parse(c.Schedule) // the settings were checked
 	f.watcher = newWatcher(f)
 	f.watch.Mode = "starting"
-	if !f.watches() {
+	if f.watchesBucket() {
+		f.watch.Mode = "watching"
+	} else if !f.watches() {
 		f.watch.Mode = "off"
 	}
 	return f
@@ -57,7 +59,7 @@ func newFolder(d *Daemon, c folderPlan) *folder {
 
 // watches reports whether the folder receives file system events, rather than relying on scans alone.
 func (f *folder) watches() bool {
-	return !f.config.ScanOnly && len(f.config.Command) == 0 && (runtime.GOOS == "linux" || runtime.GOOS == "windows")
+	return !f.config.ScanOnly && f.config.OnDisk() && (runtime.GOOS == "linux" || runtime.GOOS == "windows")
 }
 
 // missing reports whether the folder to back up does not exist, for example because it has not been restored yet. It is

@@ -58,13 +58,12 @@ func (t *Target) saveBucket(
 	if err := t.Machine.checkNotRestoring(f); err != nil {
 		return nil, report.Report{}, err
 	}
-	source, err := bucket.Open(ctx, t.Machine.Settings.S3, f.Bucket)
+	source, err := bucket.Open(ctx, t.Machine.Settings.S3, f.Bucket, &o)
 	if err != nil {
 		return nil, report.Report{}, err
 	}
+	defer source.Close()
 
-	o.Files = source
-	o.CountChanges = source.CountChanges
 	s, r, err := repo.Backup(ctx, o)
 	if errors.Is(err, report.ErrUnmounted) {
 		err = errhint.Advise(errhint.Reword(err, f.Path+" is unexpectedly empty"),

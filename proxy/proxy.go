@@ -57,6 +57,10 @@ type Config struct {
 	// gets its response. Calls do not overlap. It may be nil.
 	BucketChanged func(name string, exists bool)
 
+	// ObjectChanged is [objects.Config.Changed]. It is also called with an empty bucket before each newly opened store serves a
+	// request, because anything may differ from the previous one. It may be nil.
+	ObjectChanged func(bucket, key string)
+
 	LogNames       bool           // the log has the keys of objects
 	TrustedProxies []netip.Prefix // reverse proxies whose X-Forwarded-For is believed
 
@@ -238,12 +242,16 @@ func (e *Endpoint) openStore() error {
 	defer e.rebuild.Store(nil)
 	s, err := objects.Open(e.shutdownCtx, objects.Config{
 		Backend: e.config.Backend, Keys: keys, Dir: e.config.StateDir, Log: e.log, Rebuild: rebuild,
-		Epoch: e.config.Epoch, EpochInterval: e.epochInterval,
+		Changed: e.config.ObjectChanged,
+		Epoch:   e.config.Epoch, EpochInterval: e.epochInterval,
 		CacheDir: objects.CachePath(e.config.StateDir), CacheSize: e.config.CacheSize,
 	})
 	e.openErr.Store(&err)
 	if err != nil {
 		return err
+	}
+	if e.config.ObjectChanged != nil {
+		e.config.ObjectChanged("", "")
 	}
 	e.openedStore.Store(s)
 	return nil

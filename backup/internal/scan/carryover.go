@@ -155,8 +155,13 @@ func (s *scanner) withPreviousNames(n *dirNode, prev *tree.Entry, names []string
 		self.Flags |= tree.Missing
 	}
 
-	for i := range n.previous {
-		names = append(names, n.previous[i].Name)
+	return withNamesOf(n.previous, names)
+}
+
+// withNamesOf adds the names of entries to names, and returns them sorted and without duplicates.
+func withNamesOf(entries []tree.Entry, names []string) []string {
+	for i := range entries {
+		names = append(names, entries[i].Name)
 	}
 	slices.Sort(names)
 	return slices.Compact(names)

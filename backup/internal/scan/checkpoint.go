@@ -371,6 +371,21 @@ func (r *run) storePartialDir(d *dirNode, children map[*dirNode]map[int]*dirNode
 		return self, nil
 	}
 
+	if d.pages != nil {
+		err := r.joinPages(d, &self, children)
+		return self, err
+	}
+
+	entries, err := r.partialEntries(d, children)
+	if err != nil {
+		return self, err
+	}
+	err = r.encode(d, &self, entries)
+	return self, err
+}
+
+// partialEntries returns the entries of an unfinished directory or page for a checkpoint.
+func (r *run) partialEntries(d *dirNode, children map[*dirNode]map[int]*dirNode) ([]tree.Entry, error) {
 	entries := make([]tree.Entry, 0, len(d.names))
 	for slot, name := range d.names {
 		child := children[d][slot]
@@ -379,7 +394,7 @@ func (r *run) storePartialDir(d *dirNode, children map[*dirNode]map[int]*dirNode
 		case child != nil:
 			e, err := r.storePartialDir(child, children)
 			if err != nil {
-				return self, err
+				return nil, err
 			}
 			entries = append(entries, e)
 		case complete:
@@ -392,9 +407,7 @@ func (r *run) storePartialDir(d *dirNode, children map[*dirNode]map[int]*dirNode
 			}
 		}
 	}
-
-	err := r.encode(d, &self, entries)
-	return self, err
+	return entries, nil
 }
 
 // find returns the entry with the given name from a sorted list, or nil.

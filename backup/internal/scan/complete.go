@@ -19,26 +19,35 @@ func (r *run) complete(d *dirNode) error {
 		return err
 	}
 
-	self := d.self()
-
 	// A slot without a Type belongs to a name that is excluded or has vanished.
 	d.entries = slices.DeleteFunc(d.entries, func(e tree.Entry) bool { return e.Type == 0 })
-	if err := r.encode(d, self, d.entries); err != nil {
+	var err error
+	switch {
+	case d.page != nil:
+		return r.completePage(d)
+	case d.pages != nil:
+		err = r.joinPages(d, d.self(), nil)
+	default:
+		err = r.encode(d, d.self(), d.entries)
+	}
+	if err != nil {
 		return err
 	}
 
 	r.removeUnfinished(d)
-
-	// Free the lists, because the node itself may stay in memory.
-	d.names = nil
-	d.entries = nil
-	d.busy = nil
-	d.previous = nil
-
+	d.free()
 	if d.parent == nil {
 		return nil
 	}
 	return d.parent.done(d.slot)
+}
+
+// free drops the lists of a complete node, because the node itself may stay in memory.
+func (n *dirNode) free() {
+	n.names = nil
+	n.entries = nil
+	n.busy = nil
+	n.previous = nil
 }
 
 // encode stores the listing of the directory d, adding the log files of its SQLite databases. It records the listing's

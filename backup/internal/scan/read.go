@@ -7,7 +7,6 @@ import (
 	"io"
 	"io/fs"
 	"math"
-	"time"
 
 	"coffer/backup/osfs"
 	"coffer/backup/report"
@@ -38,6 +37,7 @@ func (r *reader) loop(tasks <-chan task) error {
 		if err == nil {
 			err = r.do(t)
 		}
+		t.download.end()
 		t.node.release()
 	}
 	if err != nil {
@@ -53,7 +53,10 @@ func (r *reader) do(t task) error {
 	if t.slot == endOfDir {
 		return r.endTask(t.node.childDone)
 	}
-	return r.file(t)
+	if err := r.file(t); err != nil || r.openPages.Load() <= maxOpenPages {
+		return err
+	}
+	return r.endTask(r.chunker.flush)
 }
 
 // startFile starts collecting the chunks of t's file and makes them visible to checkpoints.
@@ -121,13 +124,12 @@ func (r *reader) file(t task) error {
 // for a retry. For a large file, or on the last attempt, it accepts the content anyway and flags the entry as Changed.
 func (r *reader) attempt(t task, last bool) (again bool, err error) {
 	e := t.entry()
-	f, err := t.node.dir.File(e.Name)
+	f, started, err := t.open()
 	if err != nil {
 		return false, err
 	}
 	defer f.Close()
 
-	started := time.Now()
 	var before, after tree.Entry
 	if err := f.Stat(&before); err != nil {
 		return false, err

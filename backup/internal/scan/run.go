@@ -45,6 +45,10 @@ type Options struct {
 	// Mounts lists where disks belong, as in [Coverage.Mounts]. The files of one that is not mounted are carried over.
 	Mounts []string
 
+	// ObjectStore means that Files is slow to open and may have huge directories; see ahead.go and paged.go. A partial scan
+	// does not list its directories, so Stat must work without Names.
+	ObjectStore bool
+
 	Reread *reread.Plan // chooses unchanged files that are read again; nil: none
 
 	Budget *Budget // files that it refuses are treated like unreadable ones; may be nil
@@ -103,6 +107,7 @@ type run struct {
 	doneFiles, doneBytes                   atomic.Int64
 	newFiles, changedFiles, unchangedFiles atomic.Int64
 	bytesRead                              atomic.Int64
+	openPages                              atomic.Int64 // see [maxOpenPages]
 	partBytes                              atomic.Int64 // passed to the writer from the files that are being read
 	shownBytes                             int64        // in the last progress report
 	unstable                               atomic.Bool  // a file changed while it was read
@@ -212,11 +217,15 @@ func newRun(o *Options) *run {
 // directory once all data is durable. Each stage reports errors to r.writer.Fail, which cancels the others.
 func (r *run) walkAndStore() (*dirNode, error) {
 	tasks := make(chan task, 256)
+	var toRead <-chan task = tasks
+	if r.options.ObjectStore && r.options.Budget == nil {
+		toRead = r.readAhead(tasks)
+	}
 	var readers sync.WaitGroup
 	for range max(2, r.store.Workers()) {
 		reader := &reader{run: r, chunker: newChunker(r.store, r.writer, &r.gate)}
 		r.readers = append(r.readers, reader)
-		readers.Go(func() { r.writer.Fail(reader.loop(tasks)) })
+		readers.Go(func() { r.writer.Fail(reader.loop(toRead)) })
 	}
 	stopCheckpoints := r.startCheckpoints()
 

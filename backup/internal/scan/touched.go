@@ -20,9 +20,9 @@ import (
 type pathTrie struct{ children map[string]*pathTrie }
 
 // touchedTrie builds a trie of the changed paths under the directory top, which a partial scan must visit. It returns nil
-// if everything must be scanned. It adds SQLite companion files such as -wal, so that a database is always scanned as a
-// whole.
-func touchedTrie(top string, paths []string) *pathTrie {
+// if everything must be scanned. If withLogs is set, it adds SQLite companion files such as -wal, so that a database is
+// always scanned as a whole.
+func touchedTrie(top string, paths []string, withLogs bool) *pathTrie {
 	var below []string
 	for _, p := range paths {
 		// Cache tags and target markers determine whether their siblings are backed up.
@@ -32,8 +32,11 @@ func touchedTrie(top string, paths []string) *pathTrie {
 		if p == top {
 			return nil
 		}
-		if rest, ok := strings.CutPrefix(p, strings.TrimSuffix(top, "/")+"/"); ok {
+		rest, ok := strings.CutPrefix(p, strings.TrimSuffix(top, "/")+"/")
+		if ok && withLogs {
 			below = append(below, withDatabaseFiles(rest)...)
+		} else if ok {
+			below = append(below, rest)
 		}
 	}
 	return newPathTrie(below)
@@ -82,7 +85,8 @@ func (t *pathTrie) add(names []string) {
 // Visits returns a predicate that reports whether a partial scan visits a path. The scan is described by its root
 // directory and the list of changed paths, as in [Options.Touched].
 func Visits(top string, paths []string) func(path string) bool {
-	root := touchedTrie(top, paths)
+	const withLogs = true
+	root := touchedTrie(top, paths, withLogs)
 	return func(path string) bool {
 		at := root
 		for _, name := range tree.Split(strings.TrimPrefix(path, top)) {
@@ -133,7 +137,7 @@ const maxDifferent = 10_000
 // Diff returns the differences between the scanned tree and an older tree. If count is set, it also computes
 // [Difference.Totals] and [Difference.Linked], which requires reading all added and deleted directories.
 func (r *Result) Diff(ctx context.Context, old *tree.Entry, count bool) (Difference, error) {
-	c := &comparison{store: r.run.store, counts: count}
+	c := &comparison{store: r.run.store, counts: count, hasLogs: r.run.options.Files == nil}
 	err := c.dirs(ctx, r.run.options.Path, old.Subtree, r.Root.Subtree)
 	if len(c.Paths) > maxDifferent {
 		c.Paths = []string{r.run.options.Path}
@@ -144,8 +148,9 @@ func (r *Result) Diff(ctx context.Context, old *tree.Entry, count bool) (Differe
 // comparison computes a [Difference].
 type comparison struct {
 	Difference
-	store  *store.Store
-	counts bool
+	store   *store.Store
+	counts  bool
+	hasLogs bool // the source saves SQLite logs with their databases, and does not count them
 }
 
 // dirs recursively compares two versions of the directory at path and records the differences in c.
@@ -200,9 +205,10 @@ func (c *comparison) count(ctx context.Context, e *tree.Entry, dir listing, sign
 		c.Totals.Dirs += sign
 		return c.countEntries(ctx, e.Subtree, sign)
 	case tree.File:
-		isLog, err := mayBeLog(e, dir)
-		if err != nil || isLog {
-			return err
+		if c.hasLogs {
+			if isLog, err := mayBeLog(e, dir); err != nil || isLog {
+				return err
+			}
 		}
 		c.Totals.Files += sign
 		c.Totals.Bytes += sign * e.Size

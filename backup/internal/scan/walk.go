@@ -33,7 +33,8 @@ type task struct {
 	slot int         // of the file; endOfDir: the directory itself
 	old  *tree.Entry // in the previous snapshot, or nil
 
-	reread bool // the file looks the same as old
+	reread   bool      // the file looks the same as old
+	download *download // nil unless the file is being read ahead
 }
 
 // endOfDir is the slot of the task that marks the end of a directory.
@@ -67,12 +68,19 @@ type dirNode struct {
 	onlyFile   string    // if not empty, the source is only this file of the directory
 	touched    *pathTrie // if not nil, scan only these entries and keep the others
 	unreadable bool      // the directory cannot be read or is not mounted; missing entries stay as they were
+
+	pages *pages // if not nil, the directory has no entries of its own; see paged.go
+	page  *page  // if not nil, this node is a page of its parent
 }
 
 // release drops a reference to the directory and closes it after the last one. The root stays open until the run
 // ends, since it may be needed to reach other directories. Closing may block, so the caller must not hold run.gate.
 func (n *dirNode) release() {
-	if n.refs.Add(-1) == 0 && n.parent != nil {
+	switch {
+	case n.refs.Add(-1) > 0, n.parent == nil:
+	case n.page != nil:
+		n.parent.release()
+	default:
 		n.run.withWatchdog(func() string { return n.path }, func() { _ = n.dir.Close() })
 	}
 }
@@ -154,7 +162,7 @@ func (s *scanner) scan(prev *tree.Entry) (*dirNode, error) {
 
 	// Limit a partial scan to the touched paths.
 	if s.options.Touched != nil {
-		root.touched = touchedTrie(root.path, s.options.Touched)
+		root.touched = touchedTrie(root.path, s.options.Touched, !s.options.ObjectStore)
 	}
 
 	return root, s.scanDir(root, prev)
@@ -209,7 +217,11 @@ func (s *scanner) scanDir(n *dirNode, prev *tree.Entry) error {
 		go n.release()
 		return err
 	}
-	if err := s.scanEntries(n); err != nil {
+	scan := s.scanEntries
+	if n.pages != nil {
+		scan = s.scanPages
+	}
+	if err := scan(n); err != nil {
 		go n.release()
 		return err
 	}
@@ -221,7 +233,9 @@ func (s *scanner) scanDir(n *dirNode, prev *tree.Entry) error {
 func (s *scanner) list(n *dirNode, prev *tree.Entry) (exists bool, err error) {
 	s.dirs.Add(1)
 	s.describeDir(n, prev)
-	if prev != nil {
+	if s.options.ObjectStore {
+		s.startPages(n, prev)
+	} else if prev != nil {
 		n.previous = s.prevDir(prev.Subtree)
 	}
 
@@ -240,6 +254,17 @@ func (s *scanner) list(n *dirNode, prev *tree.Entry) (exists bool, err error) {
 
 		// No need to lock the gate: the scanner has not passed this slot, so the parent cannot complete yet.
 		return false, n.parent.done(n.slot)
+	}
+
+	// An object store has no permissions or mounts, so a failed listing is a failure of the whole source.
+	if n.pages != nil && err != nil {
+		return false, err
+	}
+	if n.pages != nil {
+		n.names = names
+		n.pages.estimate = max(n.pages.estimate, len(names))
+		s.addUnfinished(n)
+		return true, nil
 	}
 
 	if n.self().Flags&tree.Mounted != 0 && !n.unreadable && n.onlyFile == "" && len(names) > 0 {
@@ -318,6 +343,10 @@ func (s *scanner) scanEntries(n *dirNode) error {
 // CACHEDIR.TAG. It fails with errTarget if n is itself a backup target, and with [osfs.ErrVaultServer] if the whole source is
 // a vault server's folder.
 func (s *scanner) names(n *dirNode) ([]string, error) {
+	if n.pages != nil && n.touched != nil {
+		return n.touchedNames(), nil
+	}
+
 	names, err := n.dir.Names()
 	if err != nil || n.onlyFile != "" {
 		return names, err
@@ -327,7 +356,7 @@ func (s *scanner) names(n *dirNode) ([]string, error) {
 			return nil, err
 		}
 	}
-	if n.parent != nil && osfs.IsZFSControl(path.Base(n.path), names) {
+	if n.parent != nil && n.pages == nil && osfs.IsZFSControl(path.Base(n.path), names) {
 		s.reportIfNewlyExcluded(n.path, n.previous)
 		return nil, nil
 	}

@@ -26,6 +26,14 @@ func (runner *Runner) followBucket(name string, exists bool) {
 	}
 }
 
+// reportChange passes a change on to the backups. The opening of the first store is none, because no backup of this process can
+// have read a bucket before it.
+func (runner *Runner) reportChange(bucket, key string) {
+	if bucket != "" || runner.hasOpened.Swap(true) {
+		runner.service.ObjectChanged(bucket, key)
+	}
+}
+
 // startBackups adds a new bucket to the sources, unless the user has declined its backup.
 func (runner *Runner) startBackups(bucket string) error {
 	m := runner.service.Machine()

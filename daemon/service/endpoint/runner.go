@@ -52,6 +52,8 @@ type Runner struct {
 	log     *zap.Logger
 	mover   *mover
 
+	hasOpened atomic.Bool // a store has been opened
+
 	mu               sync.Mutex
 	active           *instance // the gateway that should run; nil: none
 	stopServing      func()    // stops the running gateway; then run starts the new one
@@ -168,6 +170,9 @@ type Service interface {
 	// Reload reads the configuration file again, and passes the result to [Runner.Reload].
 	Reload() error
 
+	// ObjectChanged is [proxy.Config.ObjectChanged].
+	ObjectChanged(bucket, key string)
+
 	// Listen opens the port of the gateway. It keeps trying until ctx is done, in which case it returns nil, and calls
 	// tried with the result of each attempt.
 	Listen(ctx context.Context, address string, tried func(error)) net.Listener
@@ -257,7 +262,7 @@ func (runner *Runner) start(
 	e.Endpoint, err = proxy.New(proxy.Config{
 		Backend: target.ObjectBackend(), Keys: e.owner, Epoch: runner.epoch(e), Access: keys, Report: e.health.recordRequest,
 		StateDir: stateDir(c), Region: e.settings.Region, Domain: e.settings.Domain, Host: hostOf(e.settings),
-		Log: runner.log, Metrics: &runner.metrics, BucketChanged: runner.followBucket,
+		Log: runner.log, Metrics: &runner.metrics, BucketChanged: runner.followBucket, ObjectChanged: runner.reportChange,
 		LogNames: e.settings.LogNames, TrustedProxies: e.settings.ProxyNetworks(),
 		TakeoverAdvice: fmt.Sprintf("Run %q for details.", action.ShowStatus),
 	})

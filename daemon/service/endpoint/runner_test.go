@@ -69,6 +69,8 @@ func startHost(t *testing.T) *host {
 
 func (h *host) Machine() *machine.Machine { return h.machine.Load() }
 
+func (*host) ObjectChanged(_, _ string) {}
+
 func (h *host) Reload() error {
 	m, err := machine.Open(h.path("coffer.toml"), machine.Options{})
 	if err != nil {

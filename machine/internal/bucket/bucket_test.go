@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -39,6 +40,7 @@ type fixture struct {
 	settings config.S3
 	client   *client
 	repo     *backup.Repo
+	changed  sync.Map // the keys that the gateway has reported
 
 	// intercept, if set, handles the requests in place of the gateway.
 	intercept atomic.Pointer[http.HandlerFunc]
@@ -49,6 +51,7 @@ func newFixture(t *testing.T) *fixture {
 	dir := t.TempDir()
 	f.gateway = must(proxy.New(proxy.Config{
 		Backend: f.target, Keys: fixedKeys{seal.NewKey().Keys(seal.NewID())}, StateDir: dir,
+		ObjectChanged: func(_, key string) { f.changed.Store(key, true) },
 		Access: []proxy.AccessKey{
 			proxy.NewAccessKey("notes", "password", []string{"notes"}, ""),
 			proxy.NewAccessKey("all", "password", nil, ""),
@@ -119,13 +122,17 @@ func (f *fixture) wantContents(want map[string]string) {
 	}
 }
 
-func (f *fixture) open() *Source { return must(Open(f.t.Context(), f.settings, "photos")) }
+// open returns the options for a full scan of the bucket as it is now.
+func (f *fixture) open() backup.BackupOptions {
+	o := backup.BackupOptions{Source: "photos", Path: "/photos"}
+	f.t.Cleanup(must(Open(f.t.Context(), f.settings, "photos", &o)).Close)
+	return o
+}
 
 func (f *fixture) backUp() *snapshot.Snapshot { return f.backUpFrom(f.open()) }
 
-func (f *fixture) backUpFrom(source *Source) *snapshot.Snapshot {
+func (f *fixture) backUpFrom(o backup.BackupOptions) *snapshot.Snapshot {
 	f.t.Helper()
-	o := backup.BackupOptions{Source: "photos", Path: "/photos", Files: source, CountChanges: source.CountChanges}
 	s, r, err := f.repo.Backup(f.t.Context(), o)
 	if err != nil || len(r.Failed)+len(r.Warnings) > 0 {
 		f.t.Fatalf("backup: %v, %+v", err, r)

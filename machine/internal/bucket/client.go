@@ -30,6 +30,7 @@ import (
 type client struct {
 	*minio.Client
 	transport http.RoundTripper
+	closeIdle func() // closes the unused connections
 	bucket    string
 	exists    bool
 
@@ -51,7 +52,8 @@ func connect(ctx context.Context, settings config.S3, bucket string, write bool)
 	}
 
 	// The mark keeps backups out of the statistics of the key that they borrow.
-	transport := serve.OwnTransport{Base: newTransport(settings)}
+	base := newTransport(settings)
+	transport := serve.OwnTransport{Base: base}
 
 	for _, key := range settings.Keys {
 		if write && key.Rights == "read" {
@@ -70,6 +72,7 @@ func connect(ctx context.Context, settings config.S3, bucket string, write bool)
 			BucketLookup: minio.BucketLookupPath,
 		})
 		if err == nil {
+			c.closeIdle = base.CloseIdleConnections
 			c.accessKey = key.AccessKey
 			c.secretKey = secretKey
 			c.region = settings.Region

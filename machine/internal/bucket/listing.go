@@ -79,6 +79,32 @@ func (c *client) eachObject(ctx context.Context, prefix string, fn func(object))
 	return ctx.Err()
 }
 
+// sample returns a few objects, which include the one with the given key and one below the folder of that name, if they exist.
+func (c *client) sample(ctx context.Context, key string) (listing, error) {
+	// The key itself comes first, and only siblings such as KEY.txt can lie between it and its folder.
+	const count = 2
+	found, err := c.firstObjects(ctx, key, count)
+	if err != nil || len(found) < count || found[count-1].key >= key+"/" {
+		return found, err
+	}
+	below, err := c.firstObjects(ctx, key+"/", 1)
+	return append(found, below...), err
+}
+
+// firstObjects returns up to count objects whose keys start with prefix.
+func (c *client) firstObjects(ctx context.Context, prefix string, count int) (found listing, err error) {
+	options := minio.ListObjectsOptions{Prefix: prefix, Recursive: true, WithMetadata: true, MaxKeys: count}
+	for o := range c.ListObjectsIter(ctx, c.bucket, options) {
+		if o.Err != nil {
+			return nil, fmt.Errorf("listing bucket %q: %w", c.bucket, o.Err)
+		}
+		if found = append(found, objectOf(&o)); len(found) == count {
+			break
+		}
+	}
+	return found, ctx.Err()
+}
+
 // eachChange lists the prefix again, and calls fn for each key that has been written or deleted since the listing l. now is
 // nil for a deleted object.
 func (c *client) eachChange(ctx context.Context, prefix string, l listing, fn func(key string, now *object)) error {

@@ -1,0 +1,78 @@
+package daemon
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"coffer/backup/report"
+	"coffer/internal/config"
+)
+
+func testBucket(name string) folderPlan {
+	return folderPlan{Name: "/s3/" + name, Path: "/s3/" + name, Bucket: name, Quiet: config.Duration(5 * time.Second),
+		MaxWait: config.Duration(5 * time.Minute), Scan: config.Duration(24 * time.Hour)}
+}
+
+func TestBucketIsBackedUpAfterChanges(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, start time.Time) {
+		b := startFixture(t, state, nil, testBucket("app"))
+		advance(time.Hour)
+		wantRuns(t, b.home, start, 0)
+		if age := time.Since(b.at(0).Saved); age > 5*time.Minute {
+			t.Errorf("the backup of a quiet bucket seems %v old", age)
+		}
+
+		// One backup takes all keys, however new or busy they are.
+		b.ObjectChanged("other", "x")
+		b.ObjectChanged("app", "first")
+		advance(299 * time.Second)
+		b.ObjectChanged("app", "first")
+		b.ObjectChanged("app", "a/last")
+		if saved := b.at(0).Saved; saved.After(start.Add(time.Hour)) {
+			t.Errorf("unsaved changes count as backed up at %v", saved)
+		}
+		advance(time.Hour)
+		wantRuns(t, b.home, start, 0, 3900)
+		if got := b.home.touched[1]; !slices.Equal(got, []string{"/s3/app/a/last", "/s3/app/first"}) {
+			t.Errorf("the backup visits %q", got)
+		}
+
+		// A new index needs a full scan, which is repeated for as long as an object is unreadable.
+		b.home.set(func() { b.home.failed = []report.FileError{{Path: "/s3/app/first"}} })
+		b.ObjectChanged("", "")
+		advance(6 * time.Minute)
+		b.home.set(func() { b.home.failed = nil })
+		advance(20 * time.Hour)
+		if full := b.home.backupsOf(""); len(full) != 3 {
+			t.Errorf("full scans at %v", full)
+		}
+		advance(8 * time.Hour)
+		if full := b.home.backupsOf(""); len(full) != 4 {
+			t.Errorf("after a day, full scans at %v", full)
+		}
+	})
+}
+
+func TestIdleBucketsTakeTurns(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		var buckets []folderPlan
+		for i := range 2 * idleScansPerDay {
+			buckets = append(buckets, testBucket(fmt.Sprint(i)))
+		}
+		b := startFixture(t, state, nil, buckets...)
+		advance(time.Hour)
+		b.ObjectChanged("0", "key")
+
+		advance(30 * time.Hour)
+		wantHeadline(t, b, "ok", "Everything is backed up")
+		if scans := len(b.home.backupsOf("")) - len(buckets); scans != 1 {
+			t.Errorf("%d full scans, want one of the bucket that has changed", scans)
+		}
+		advance(24 * time.Hour)
+		if scans := len(b.home.backupsOf("")) - len(buckets); scans < len(buckets) {
+			t.Errorf("only %d full scans in two days", scans)
+		}
+	})
+}
