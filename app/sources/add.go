@@ -247,6 +247,8 @@ func changeFolder(ctx context.Context, s *op.Session, m *machine.Machine, known 
 	switch {
 	case len(changed.Schedule) > 0:
 		when = "at " + human.And(changed.Schedule)
+	case changed.Bucket != "" && !changed.ScanOnly:
+		when = "within " + human.Period(time.Duration(min(changed.MaxWait, changed.Scan))) + " of a change"
 	case !changed.OnDisk() || changed.ScanOnly:
 		when = "every " + strings.TrimPrefix(human.Roughly(time.Duration(changed.Scan)), "1 ")
 	}
@@ -316,6 +318,12 @@ func New(settings *config.Settings, path string, command []string) (config.Folde
 	if command != nil {
 		return config.Folder{Path: config.FolderName(path), Command: command}, nil
 	}
+	if f, _, inBucket := settings.BucketAt(path); inBucket && settings.BacksUpBucket(f.Bucket) {
+		return config.Folder{}, errhint.Do(op.Usagef("%s is %w", f.Name, ErrAlreadyAdded), "", action.ShowStatus)
+	} else if inBucket {
+		return config.Folder{}, errhint.Do(op.Usagef("%s is in the S3 gateway", path), "To back up its bucket", action.BackUpBucket.For(f.Bucket))
+	}
+
 	folder, err := setup.NewFolder(path)
 	if err != nil {
 		return folder, err

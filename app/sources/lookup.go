@@ -10,9 +10,12 @@ import (
 	"coffer/internal/errhint"
 )
 
-// Enclosing returns the innermost configured folder that contains path. ok is false if there is none or path does
-// not exist.
+// Enclosing returns the innermost configured folder that contains path. ok is false if there is none, or if path is not
+// in a bucket and does not exist.
 func Enclosing(cfg *config.Settings, path string) (around config.Folder, ok bool) {
+	if f, _, inBucket := cfg.BucketAt(path); inBucket {
+		return f, cfg.BacksUpBucket(f.Bucket)
+	}
 	if _, err := os.Lstat(path); err != nil {
 		return around, false
 	}
@@ -47,20 +50,38 @@ func Select(cfg *config.Settings, paths []string) ([]config.Folder, error) {
 
 	var all []config.Folder
 	for _, p := range paths {
-		f, err := Lookup(cfg, p)
+		selected, err := selectedBy(cfg, p)
 		if err != nil {
-			var ok bool
-			if f, ok = Enclosing(cfg, op.Absolute(p)); !ok {
-				return nil, errhint.Do(err, "", action.AddFolder.For(config.FolderName(op.Absolute(p))))
-			}
+			return nil, err
 		}
-		for _, chosen := range append([]config.Folder{f}, foldersInside(cfg, op.Absolute(p))...) {
+		for _, chosen := range selected {
 			if !slices.ContainsFunc(all, func(o config.Folder) bool { return o.Name == chosen.Name }) {
 				all = append(all, chosen)
 			}
 		}
 	}
 	return all, nil
+}
+
+// selectedBy is [Select] for one path.
+func selectedBy(cfg *config.Settings, typed string) ([]config.Folder, error) {
+	path := op.Absolute(typed)
+	f, err := Lookup(cfg, typed)
+	if err == nil {
+		return append([]config.Folder{f}, foldersInside(cfg, path)...), nil
+	}
+	if f, ok := Enclosing(cfg, path); ok {
+		return append([]config.Folder{f}, foldersInside(cfg, path)...), nil
+	}
+
+	buckets := slices.DeleteFunc(slices.Clone(cfg.Folders), func(f config.Folder) bool { return f.Bucket == "" })
+	if path == config.BucketsDir && len(buckets) > 0 {
+		return buckets, nil
+	}
+	if f, _, inBucket := cfg.BucketAt(path); inBucket {
+		return nil, errhint.Do(err, "", action.BackUpBucket.For(f.Bucket))
+	}
+	return nil, errhint.Do(err, "", action.AddFolder.For(config.FolderName(path)))
 }
 
 // foldersInside returns the configured folders that lie inside path. Buckets and command output are not included.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -88,8 +87,8 @@ func Purge(ctx context.Context, s *op.Session, m *machine.Machine, path string, 
 		if err := excludePath(ctx, s, m, path); err != nil {
 			return err
 		}
-	} else if willBeBackedUp(m, path) {
-		s.Warn("%s is still on this computer, so the next backup will save it again.", name)
+	} else if willBeBackedUp(ctx, m, path) {
+		s.Warn("%s is still %s, so the next backup will save it again.", name, placeOf(m, path))
 	}
 
 	err = purgeInTurn(ctx, s, m, selected, path, o)
@@ -169,7 +168,7 @@ func purge(ctx context.Context, s *op.Session, lock *machine.MaintenanceLock, pa
 		gaps = append(gaps, reappearedGaps(ctx, selected, path)...)
 	}
 
-	gaps = append(gaps, reportDuplicatePaths(s, m, others, o)...)
+	gaps = append(gaps, reportDuplicatePaths(ctx, s, m, others, o)...)
 
 	// This comes last because it starts backups.
 	for _, t := range purged {
@@ -200,13 +199,13 @@ func previewPurge(
 
 	if o.Exclude {
 		s.Say("It would be excluded from future backups.")
-	} else if willBeBackedUp(m, path) {
-		s.Warn("%s is still on this computer, so the next backup would save it again.", name)
+	} else if willBeBackedUp(ctx, m, path) {
+		s.Warn("%s is still %s, so the next backup would save it again.", name, placeOf(m, path))
 	}
 	for _, t := range holders {
 		gaps = append(gaps, retainedVersions(ctx, t, name)...)
 	}
-	gaps = append(gaps, reportDuplicatePaths(s, m, others, o)...)
+	gaps = append(gaps, reportDuplicatePaths(ctx, s, m, others, o)...)
 
 	s.Say("This was a dry run, so nothing was changed.")
 	return s.ReportGaps(gaps)
@@ -228,17 +227,20 @@ func duplicatePaths(ctx context.Context, selected []*machine.Target, path string
 // reportDuplicatePaths tells the user under which paths the purged content still restores. A purge never removes them by
 // itself, because only the user knows whether a path is an earlier name of a secret or a copy that they want to keep.
 // The paths that no longer exist are easy to overlook, so they make the purge incomplete.
-func reportDuplicatePaths(s *op.Session, m *machine.Machine, paths []string, o PurgeOptions) []report.Gap {
+func reportDuplicatePaths(ctx context.Context, s *op.Session, m *machine.Machine, paths []string, o PurgeOptions) []report.Gap {
 	const shown = 5
 	var existing, gone []string
 	var missingDisks []string
 	for _, f := range m.Settings.Folders {
 		missingDisks = append(missingDisks, m.MissingDisks(f)...)
 	}
+	missing, err := m.MissingPaths(ctx, paths...)
+	if err != nil {
+		s.Warn("coffer cannot tell which objects are still in their buckets: %v", err)
+	}
 	for _, path := range paths {
-		_, err := os.Lstat(path)
 		unplugged := slices.ContainsFunc(missingDisks, func(disk string) bool { return choose.Within(disk, path) })
-		if o.forRoom || unplugged || !errors.Is(err, fs.ErrNotExist) {
+		if o.forRoom || unplugged || !missing[path] {
 			existing = append(existing, path)
 		} else {
 			gone = append(gone, path)
@@ -404,7 +406,7 @@ func countOccurrences(ctx context.Context, t *machine.Target, path string) (n in
 // would save path again, it first offers to exclude path and stores the answer in o.Exclude.
 func confirmPurge(ctx context.Context, s *op.Session, holders []*machine.Target, path, where string, o *PurgeOptions) (err error) {
 	name := config.FolderName(path)
-	if s.Interactive && !o.Yes && !o.Exclude && willBeBackedUp(holders[0].Machine, path) {
+	if s.Interactive && !o.Yes && !o.Exclude && willBeBackedUp(ctx, holders[0].Machine, path) {
 		o.Exclude, err = s.ConfirmRisky(ctx, "Exclude it from now on", "Keep backing it up", fmt.Sprintf("Exclude %s from future backups, too?\n"+
 			"This applies to all your backups. Otherwise, the next backup will save it again.", human.Line(name)))
 		if err != nil {
@@ -426,7 +428,7 @@ func describePurge(ctx context.Context, s *op.Session, holders []*machine.Target
 		rewrites: true,
 		effect:   "This cannot be undone.",
 	}
-	if o.forRoom && !o.Exclude && willBeBackedUp(holders[0].Machine, path) {
+	if o.forRoom && !o.Exclude && willBeBackedUp(ctx, holders[0].Machine, path) {
 		d.notes = []string{"You keep backing it up, so the next backup will fill this space again."}
 	}
 	if o.freedBytes > 0 {
@@ -443,7 +445,24 @@ func describePurge(ctx context.Context, s *op.Session, holders []*machine.Target
 	return d, nil
 }
 
-func willBeBackedUp(m *machine.Machine, path string) bool {
+// placeOf says where the original of a path is.
+func placeOf(m *machine.Machine, path string) string {
+	if _, _, inBucket := m.Settings.BucketAt(path); inBucket {
+		return "in its bucket"
+	}
+	return "on this computer"
+}
+
+func willBeBackedUp(ctx context.Context, m *machine.Machine, path string) bool {
+	if f, name, inBucket := m.Settings.BucketAt(path); inBucket {
+		excluded := ignore.Folder(f.Path, f.Exclude).Excludes(name[1:], false)
+		if excluded || !m.Settings.BacksUpBucket(f.Bucket) {
+			return false
+		}
+		missing, err := m.MissingPaths(ctx, path)
+		return err != nil || !missing[path]
+	}
+
 	_, err := os.Lstat(path)
 	return err == nil && machine.FolderContaining(m.Settings, path) != "" && !osfs.IsVaultServerAt(path)
 }

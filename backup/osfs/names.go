@@ -1,12 +1,15 @@
 package osfs
 
 import (
+	"crypto/sha256"
+	"errors"
 	"fmt"
 	"path"
 	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
+	"unicode/utf16"
 	"unicode/utf8"
 
 	"golang.org/x/text/cases"
@@ -107,6 +110,37 @@ func escapeAll(names []string, n Naming) []string {
 		all[i] = fit
 	}
 	return all
+}
+
+// maxName is the length of the longest name that common file systems store: in bytes on Linux, and in UTF-16 units on Windows.
+const maxName = 255
+
+// IsTooLong reports whether the directory's file system refuses name because of its length. d is nil if the directory does not
+// exist yet.
+func (d *Dir) IsTooLong(name string) bool {
+	switch {
+	case len(name) <= maxName:
+		return false
+	case runtime.GOOS == "windows":
+		return len(utf16.Encode([]rune(name))) > maxName
+	}
+	return d == nil || errors.Is(d.Stat(name, new(tree.Entry)), ErrNameTooLong)
+}
+
+// ShortenName returns a name that fits common file systems, or name itself if it does. The result keeps the start and the
+// extension, and has a hash of the whole name in between, so that it is distinct and the same in each restore.
+func ShortenName(name string) string {
+	const maxStart, maxExtension = 200, 16
+	if len(name) <= maxName {
+		return name
+	}
+
+	extension := path.Ext(name)
+	if len(extension) > maxExtension {
+		extension = ""
+	}
+	sum := sha256.Sum256([]byte(name))
+	return fmt.Sprintf("%s~%x%s", strings.ToValidUTF8(name[:maxStart], ""), sum[:8], extension)
 }
 
 // Key returns a string that is equal for names that the file system treats as the same, such as README and readme if

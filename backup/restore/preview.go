@@ -123,6 +123,7 @@ func (p previewer) openTop() (previewDir, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		top.created = true
 		p.naming = func() osfs.Naming { return osfs.AnyName }
+		p.isTooLong = (*osfs.Dir)(nil).IsTooLong
 		return top, nil
 	}
 	if err != nil {
@@ -131,6 +132,7 @@ func (p previewer) openTop() (previewDir, error) {
 
 	top.Dir = dir
 	p.naming = sync.OnceValue(func() osfs.Naming { return dir.Naming(tempName("preview")) })
+	p.isTooLong = dir.IsTooLong
 	if slices.Contains(tree.Split(top.path), ".git") && !top.unfinished() {
 		top.conflict = Conflict{GitConflict, top.path}
 	}

@@ -115,7 +115,8 @@ type restorer struct {
 	firstLinks   map[inodeKey]*outFile // the first restored link of each hard-linked file
 	reusedInodes map[inodeKey]bool     // existing hard-linked files that are kept, by inode
 	links        []hardLink
-	naming       func() osfs.Naming // of the destination's file system
+	naming       func() osfs.Naming     // of the destination's file system
+	isTooLong    func(name string) bool // for that file system
 	ctx          context.Context
 	buf          []byte
 
@@ -172,6 +173,7 @@ func Run(ctx context.Context, st *store.Store, s Snapshot, o Options) (report.Re
 		started:      time.Now(),
 	}
 	r.naming = sync.OnceValue(func() osfs.Naming { return r.top.Naming(tempName("naming")) })
+	r.isTooLong = func(name string) bool { return r.top.IsTooLong(name) }
 	r.log.OnFailure = o.Failed
 	r.findOwn()
 
@@ -564,7 +566,14 @@ func (r *restorer) destNames(entries []tree.Entry) []string {
 	for i := range entries {
 		names[i] = entries[i].Name
 	}
-	return osfs.EscapeNames(names, r.naming)
+
+	names = osfs.EscapeNames(names, r.naming)
+	for i, name := range names {
+		if r.isTooLong(name) {
+			names[i] = osfs.ShortenName(name)
+		}
+	}
+	return names
 }
 
 // destName returns the file name under which the named entry of the snapshot directory dir is restored. Names are

@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"cmp"
+	"context"
 	"os"
 	"path/filepath"
 	"slices"
@@ -64,15 +65,36 @@ func (cat *Catalog) StillDeleted(p TimelinePoint) int {
 		return p.Visible.Deleted
 	}
 
-	back := 0
+	back := cat.countBack(top, p)
+	if back == len(p.Sample) {
+		return 0
+	}
+	return p.Visible.Deleted - back
+}
+
+// countBack returns how many files of p.Sample exist again in the source at top.
+func (cat *Catalog) countBack(top string, p TimelinePoint) (back int) {
+	if _, _, inBucket := cat.Machine.Settings.BucketAt(top); inBucket {
+		var paths []string
+		for _, f := range p.Sample {
+			paths = append(paths, filepath.Join(top, f.Path))
+		}
+
+		// A page must not wait for a gateway that is down.
+		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+		defer cancel()
+		missing, err := cat.Machine.MissingPaths(ctx, paths...)
+		if err != nil {
+			return 0
+		}
+		return len(paths) - len(missing)
+	}
+
 	for _, f := range p.Sample {
 		info, err := os.Lstat(filepath.Join(top, f.Path))
 		if err == nil && (info.Size() > 0 || f.Size == 0) {
 			back++
 		}
 	}
-	if back == len(p.Sample) {
-		return 0
-	}
-	return p.Visible.Deleted - back
+	return back
 }

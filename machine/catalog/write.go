@@ -128,6 +128,9 @@ func writeEntry(ctx context.Context, p PlanEntry, o RestoreOptions) (RestoreResu
 	}
 	report, err := p.Repo().Restore(ctx, p.Snapshot, r)
 	done := restoreResultOf(report)
+	if o.To != "" && !p.Entry.Dir() && len(done.Renamed) == 1 {
+		written = filepath.Join(o.To, done.Renamed[0].Name)
+	}
 	done.Path = written
 	done.Time = p.Time
 	if err == nil {
@@ -231,6 +234,7 @@ func entryOptions(p PlanEntry, o RestoreOptions) (r restore.Options, written str
 		r.Strip = true
 		r.Private = true
 		if v.Entry.Dir() {
+			written = filepath.Join(o.To, osfs.ShortenName(filepath.Base(written)))
 			r.To = written
 		}
 		r.Exclude = nil
