@@ -57,7 +57,7 @@ func TestPublicReads(t *testing.T) {
 	app.Put("hidden", "private")
 	app.Delete("deleted")
 	p.Check(app.SetBucketPolicy(t.Context(), "app", ""))
-	p.Coffer(cli.ExitOK, "restore", "/s3/app", "--at", backup, "--exact")
+	p.WantOutput("Restored objects are private", cli.ExitOK, "restore", "/s3/app", "--at", backup, "--exact")
 	if got := app.Contents(); got["hidden"] != "hidden" || got["deleted"] != "deleted" {
 		t.Fatalf("the restore has left %q", got)
 	}

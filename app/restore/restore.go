@@ -164,6 +164,7 @@ func restoreItems(
 		r, err := restorePath(ctx, s, cat, o)
 		if err == nil {
 			reportRestored(s, cat, o, r, &told)
+			reportPrivateObjects(ctx, s, cat.Machine, r.Bucket)
 			gaps = append(gaps, r.Gaps...)
 		} else {
 			reportStoppedInBucket(s, r)
