@@ -137,6 +137,9 @@ func (m *Machine) checkNoOverlap(c *config.Target) error {
 	return nil
 }
 
+// S3KeysFile is the file in the state directory in which package s3keys records the S3 gateway's access keys.
+const S3KeysFile = "s3-keys"
+
 // TurnOff removes the key, the target state, the machine ID and the S3 gateway's secrets from this machine, and
 // renames the configuration file with an ".off" suffix (numbered if necessary). It does not delete any backups, or
 // any secret file outside [SecretsFolder].
@@ -145,7 +148,7 @@ func (m *Machine) TurnOff() error {
 		return err
 	}
 	if err := errors.Join(os.RemoveAll(filepath.Join(m.Settings.StateDir, targetsFolder)),
-		snapshot.ForgetMachine(m.Settings.StateDir)); err != nil {
+		os.RemoveAll(filepath.Join(m.Settings.StateDir, S3KeysFile)), snapshot.ForgetMachine(m.Settings.StateDir)); err != nil {
 		return err
 	}
 	for _, k := range m.Settings.S3.Keys {

@@ -85,6 +85,23 @@ func (e *Endpoint) authenticate(rq *request) error {
 	return nil
 }
 
+// checkKeyUnchanged refuses a request whose access key has been revoked or edited since its authentication. The request may have
+// waited for a takeover, which brings the keys up to date.
+func (e *Endpoint) checkKeyUnchanged(rq *request) error {
+	used := rq.accessKey
+	if used == nil || used.Key == nil {
+		return nil
+	}
+	if now, exists := (*e.access.Load())[used.ID]; !exists || !now.equal(used) {
+		return s3.ErrSlowDown.WithMessage("The access key has just changed. Try again.")
+	}
+	return nil
+}
+
+func (k *AccessKey) equal(other *AccessKey) bool {
+	return k.Rights == other.Rights && slices.Equal(k.Buckets, other.Buckets) && (k.Key == other.Key || k.HasSecretOf(other.Key))
+}
+
 // completeHeaders makes the request headers h match what the client signed. It joins repeated headers with commas,
 // and adds any missing signed headers that were sent in the query string or an upload form.
 func completeHeaders(h, signed http.Header) {

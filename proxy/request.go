@@ -209,7 +209,7 @@ func (e *Endpoint) serve(w http.ResponseWriter, rq *request) error {
 // the bucket and calls the operation's handler. Writes are rejected while the gateway is frozen for a move (see
 // [Endpoint.Freeze]) or the state directory's disk is full.
 func (e *Endpoint) serveAdmitted(w http.ResponseWriter, rq *request) (err error) {
-	if err := e.checkHost(rq); err != nil {
+	if err := cmp.Or(e.checkKeyUnchanged(rq), e.checkHost(rq)); err != nil {
 		return err
 	}
 

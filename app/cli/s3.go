@@ -105,13 +105,27 @@ backed up, but their objects and existing backups are kept.`,
 	remove := &cobra.Command{
 		Use:   "remove NAME",
 		Short: "Remove an access key",
-		Args:  argCount(1, 1),
+		Long: `Revoke an access key and delete its secret. The revocation is stored on the gateway's target, so
+neither a recovery nor an old settings file makes the key work again. If the target is offline, the
+key stops working at once, and the service stores the revocation later.`,
+		Args: argCount(1, 1),
 		RunE: c.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
 			return gateway.RemoveAccessKey(ctx, c.session, m, args[0])
 		}),
 	}
 
-	keys := group("key", "Manage the access keys of S3 clients", add, listKeys, remove)
+	restore := &cobra.Command{
+		Use:   "restore NAME",
+		Short: "Accept a revoked access key again",
+		Long: `A key that has left the settings, or whose secret has been replaced, stays revoked when it comes
+back. If it was revoked by mistake, put it back with its old secret and run this command.`,
+		Args: argCount(1, 1),
+		RunE: c.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
+			return gateway.RestoreAccessKey(ctx, c.session, m, args[0])
+		}),
+	}
+
+	keys := group("key", "Manage the access keys of S3 clients", add, listKeys, remove, restore)
 	return group("s3", "Manage the S3 gateway", c.s3AddCommand(), on, off, env, c.s3MoveCommand(), c.s3AbortCommand(), keys)
 }
 
@@ -147,7 +161,7 @@ func (c *cli) s3On(ctx context.Context, m *machine.Machine, listen string, yes b
 	var first config.S3Key
 	if len(s3.Keys) == 0 {
 		var err error
-		if first, err = gateway.SaveAccessKey(c.session, m, first, gateway.NewSecret()); err != nil {
+		if first, err = gateway.CreateAccessKey(ctx, c.session, m, first); err != nil {
 			return err
 		}
 	}

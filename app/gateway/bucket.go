@@ -15,9 +15,11 @@ import (
 	"coffer/daemon/service/endpoint"
 	"coffer/internal/action"
 	"coffer/internal/advice"
+	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/internal/errhint"
 	"coffer/machine"
+	"coffer/machine/s3keys"
 )
 
 // BackupChoice says whether a bucket is backed up.
@@ -34,7 +36,8 @@ const (
 // AddBucket creates a bucket, its access key and its backup configuration, skipping whatever already exists so that
 // it can be rerun after an interruption. It returns the machine with the new configuration.
 //
-// If another access key has the name of an existing bucket, it only applies an explicit choice; see [HasOwnKey].
+// If another access key has the name of an existing bucket, or the user has removed the bucket's own, it only applies an explicit
+// choice; see [HasOwnKey].
 func AddBucket(ctx context.Context, s *op.Session, m *machine.Machine, name string, backup BackupChoice) (*machine.Machine, error) {
 	hasKey, err := hasBucketKey(&m.Settings.S3, name)
 	if err != nil && backup != BackupIfNew {
@@ -53,8 +56,22 @@ func AddBucket(ctx context.Context, s *op.Session, m *machine.Machine, name stri
 	if err := Prepare(ctx, s, m, listen, takeOver); err != nil {
 		return nil, err
 	}
+
+	// The target may have had the key, or its revocation.
+	if hasKey, err = hasBucketKey(&m.Settings.S3, name); err != nil {
+		return nil, err
+	}
 	if !hasKey {
-		if _, err := SaveAccessKey(s, m, bucketKey(name), NewSecret()); err != nil {
+		switch err := checkNotRemoved(ctx, s, m, name); {
+		case errors.Is(err, errKeyRemoved) && backup != BackupIfNew:
+			return chooseWithoutKey(ctx, s, m, name, backup, err)
+		case errors.Is(err, errKeyRemoved):
+			s.Tell(ask.Info, "Its own access key has been removed.", advice.Do("To create another one", action.AddBucketKey.For(name)))
+			return s.OpenToWrite()
+		case err != nil:
+			return nil, err
+		}
+		if _, err := CreateAccessKey(ctx, s, m, bucketKey(name)); err != nil {
 			return nil, err
 		}
 		backup = cmp.Or(backup, BackupUnlessDeclined)
@@ -72,6 +89,25 @@ func AddBucket(ctx context.Context, s *op.Session, m *machine.Machine, name stri
 		return nil, err
 	}
 	return s.OpenToWrite()
+}
+
+var errKeyRemoved = errors.New("the access key of the bucket has been removed")
+
+// checkNotRemoved returns errKeyRemoved if the bucket exists, and the user has removed the access key of the same name.
+func checkNotRemoved(ctx context.Context, s *op.Session, m *machine.Machine, name string) error {
+	state, err := s3keys.Observe(m)
+	if err != nil || !state.Keys.WasRemoved(name) {
+		return err
+	}
+
+	// The gateway knows its buckets only once it works.
+	if err := Verify(ctx, s, m); err != nil {
+		return err
+	}
+	if exists, err := bucketExists(ctx, m, name); err != nil || !exists {
+		return err
+	}
+	return errKeyRemoved
 }
 
 // chooseWithoutKey applies the choice for a bucket that cannot get an access key of its own because of keyErr. It returns
@@ -216,8 +252,12 @@ func EnableInContainer(s *op.Session, m *machine.Machine, bucket, secret string)
 		}
 	}
 
+	// The old secret is revoked only if it has been recorded.
+	if _, err := s3keys.Observe(m); err != nil {
+		return nil, err
+	}
 	if hasKey {
-		err = machine.SaveSecret(s.ConfigFile, secretFileOf(bucket), secret)
+		err = machine.SaveSecret(s.ConfigFile, s3keys.SecretFile(bucket), secret)
 	} else {
 		_, err = SaveAccessKey(s, m, bucketKey(bucket), secret)
 	}

@@ -3,13 +3,9 @@ package gateway
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"net"
-	"os"
-	"path/filepath"
-	"slices"
 	"strconv"
 	"time"
 
@@ -26,14 +22,15 @@ import (
 	"coffer/internal/sleep"
 	"coffer/internal/textfile"
 	"coffer/machine"
+	"coffer/machine/s3keys"
 )
 
 // Prepare configures this machine to serve the S3 gateway. It checks that the port is free, finds and tests
 // the target that stores the gateway's objects, and makes sure that no other machine serves them. If takeOver is
 // set, another machine's gateway is stopped without asking.
 //
-// The listen address is then saved in the configuration file and in m. An empty address selects the current one, or
-// else the default.
+// The listen address is then saved in the configuration file and in m, along with the target's access keys. An empty address
+// selects the current one, or else the default.
 func Prepare(ctx context.Context, s *op.Session, m *machine.Machine, listen string, takeOver bool) error {
 	s3 := &m.Settings.S3
 
@@ -71,7 +68,23 @@ func Prepare(ctx context.Context, s *op.Session, m *machine.Machine, listen stri
 	}
 
 	s3.Listen = next.S3.Listen
-	return config.SetS3Listen(s.ConfigFile, s3.Listen)
+	if err := config.SetS3Listen(s.ConfigFile, s3.Listen); err != nil {
+		return err
+	}
+	return fetchKeys(ctx, m)
+}
+
+// fetchKeys updates the access keys in the settings file and in m from the target.
+func fetchKeys(ctx context.Context, m *machine.Machine) error {
+	if _, err := endpoint.SyncKeys(ctx, m); err != nil {
+		return err
+	}
+	saved, err := config.Load(m.File)
+	if err != nil {
+		return err
+	}
+	m.Settings.S3.Keys = saved.S3.Keys
+	return nil
 }
 
 // searchTimeout is how long a target may take to say whether it has objects of an S3 gateway.
@@ -216,7 +229,15 @@ func Claim(ctx context.Context, s *op.Session, m *machine.Machine, takeOver bool
 		return err
 	}
 	s.Note("Once it starts, the gateway waits 20 seconds for the other one to stop.")
-	return endpoint.TakeOver(ctx, t)
+	if err := endpoint.TakeOver(ctx, t); err != nil {
+		return err
+	}
+
+	// The gateway does this too before it serves anything, but would meanwhile tell clients that their newer keys do not exist.
+	if err := fetchKeys(ctx, m); err != nil {
+		s.Warn("The access keys may be out of date until the gateway has started: %v", err)
+	}
+	return nil
 }
 
 // Disable turns the gateway off, and removes its access keys and buckets from the settings. It deletes the secret files
@@ -229,6 +250,10 @@ func Disable(ctx context.Context, s *op.Session, m *machine.Machine, yes bool) e
 		}
 	}
 
+	// Only a key that has been recorded can be revoked.
+	if _, err := s3keys.Observe(m); err != nil {
+		return err
+	}
 	if err := config.SetS3Listen(s.ConfigFile, ""); err != nil {
 		return err
 	}
@@ -248,7 +273,10 @@ func Disable(ctx context.Context, s *op.Session, m *machine.Machine, yes bool) e
 				action.AddBucket.For(f.Bucket)))
 		}
 	}
-	return nil
+	if len(s3.Keys) == 0 {
+		return nil
+	}
+	return storeRevocation(ctx, s, m)
 }
 
 // confirmS3Off returns nil if the user wants to delete all access keys.
@@ -310,94 +338,6 @@ func AccessOf(ctx context.Context, s *op.Session, m *machine.Machine, id string)
 		s.Warn("Nothing is listening at %s yet. %s", url, op.StartServiceHint())
 	}
 	return EndpointAccess{Endpoint: url, Region: s3.Region, AccessKey: k.AccessKey, SecretKey: secret}, nil
-}
-
-func findKey(s3 *config.S3, id string) (config.S3Key, error) {
-	i := slices.IndexFunc(s3.Keys, func(k config.S3Key) bool { return k.AccessKey == id })
-	if i < 0 {
-		return config.S3Key{}, errhint.Do(op.Usagef("there is no access key %q", id), "", action.ListAccessKeys)
-	}
-	return s3.Keys[i], nil
-}
-
-// AddAccessKey creates the access key k with a new secret, and returns it. It turns the gateway on if it is off.
-func AddAccessKey(ctx context.Context, s *op.Session, m *machine.Machine, k config.S3Key) (*config.S3Key, error) {
-	if err := m.Settings.S3.Check(); err != nil {
-		return nil, errhint.Do(err, "Correct it", action.EditSettings)
-	}
-	if err := findEndpointTarget(ctx, s, m); err != nil {
-		return nil, err
-	}
-
-	k, err := SaveAccessKey(s, m, k, NewSecret())
-	if err != nil {
-		return nil, err
-	}
-	if m.Settings.S3.Listen == "" {
-		// The first key turns the gateway on.
-		if err := config.SetS3Listen(s.ConfigFile, config.DefaultS3Listen); err != nil {
-			return nil, err
-		}
-	}
-	return &k, s.ReloadService(ctx, m.Settings)
-}
-
-// NewSecret returns a secret for an access key.
-func NewSecret() string { return rand.Text() + rand.Text() }
-
-// secretFileOf returns the file for the secret of an access key, relative to the configuration directory.
-func secretFileOf(accessKey string) string {
-	return filepath.Join(machine.SecretsFolder, "s3-key-"+accessKey)
-}
-
-// SaveAccessKey writes secret to a file, adds the access key k to the settings file, and returns the key. A key without
-// a name gets a random one. m.Settings does not change.
-func SaveAccessKey(s *op.Session, m *machine.Machine, k config.S3Key, secret string) (config.S3Key, error) {
-	if k.AccessKey == "" {
-		k.AccessKey = "COFFER" + rand.Text()[:14]
-	}
-	k.SecretFile = secretFileOf(k.AccessKey)
-
-	// Check the name before it becomes part of a file name.
-	if err := checkNewKey(m.Settings, k); err != nil {
-		return k, err
-	}
-
-	if err := machine.SaveSecret(s.ConfigFile, k.SecretFile, secret); err != nil {
-		return k, err
-	}
-	if err := config.Add(s.ConfigFile, &config.Settings{S3: config.S3{Keys: []config.S3Key{k}}}); err != nil {
-		return k, errors.Join(err, os.Remove(filepath.Join(filepath.Dir(s.ConfigFile), k.SecretFile)))
-	}
-	return k, nil
-}
-
-// checkNewKey returns an error if k is invalid, or if its name is in use.
-func checkNewKey(settings *config.Settings, k config.S3Key) error {
-	if _, err := findKey(&settings.S3, k.AccessKey); err == nil {
-		return errhint.Do(op.Usagef("access key %q already exists", k.AccessKey), "", action.ListAccessKeys)
-	}
-
-	k.SecretFile = secretFileOf(k.AccessKey)
-	next := *settings
-	next.S3.Keys = append(slices.Clone(next.S3.Keys), k)
-	return checkS3Settings(&next)
-}
-
-// RemoveAccessKey removes an access key from the settings, and deletes its secret.
-func RemoveAccessKey(ctx context.Context, s *op.Session, m *machine.Machine, id string) error {
-	k, err := findKey(&m.Settings.S3, id)
-	if err != nil {
-		return err
-	}
-	if err := config.Remove(s.ConfigFile, "s3.key", id); err != nil {
-		return err
-	}
-	if err := m.RemoveSecret(k.SecretFile); err != nil {
-		return err
-	}
-	s.Note("%s was removed.", id)
-	return s.ReloadService(ctx, m.Settings)
 }
 
 // portOf returns the port of HOST:PORT, or "".

@@ -1,8 +1,12 @@
 package install_test
 
 import (
+	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"coffer/app/cli"
 	"coffer/test/clitest"
@@ -27,6 +31,12 @@ func TestRecoveryTakesOverGateway(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
 	old, bucket, recovery := withObject(t)
+
+	// No backup has the rotation of the access key.
+	old.Coffer(cli.ExitOK, "s3", "key", "add", "later", "--bucket", "app")
+	old.Coffer(cli.ExitOK, "s3", "key", "remove", "app")
+	current := old.Bucket("later")
+
 	next := clitest.NewUser(t)
 	sc := clitest.RecoveryScript("")
 	sc[titleTakeover] = func(s clitest.Screen) clitest.Response {
@@ -38,11 +48,20 @@ func TestRecoveryTakesOverGateway(t *testing.T) {
 		t.Errorf("the user reads:\n%s", text)
 	}
 
-	// The application has kept its address and its access key.
+	// The gateway has kept its address and its access keys.
+	if _, err := bucket.BucketExists(t.Context(), "app"); minio.ToErrorResponse(err).StatusCode != http.StatusForbidden {
+		t.Errorf("the removed key gets %v", err)
+	}
+	access, err := current.GetCreds()
+	next.Check(err)
+	bucket.Client, err = minio.New(bucket.EndpointURL().Host, &minio.Options{
+		Creds: credentials.NewStaticV4(access.AccessKeyID, access.SecretAccessKey, ""),
+	})
+	next.Check(err)
 	if got := bucket.Contents()["cat"]; got != "meow" {
 		t.Errorf("the object contains %q", got)
 	}
-	if _, err := old.Bucket("app").BucketExists(t.Context(), "app"); err == nil {
+	if _, err := current.BucketExists(t.Context(), "app"); err == nil {
 		t.Error("the old gateway still answers")
 	}
 }

@@ -100,6 +100,11 @@ func (c *Client) ChangeBucketOptions(ctx context.Context, q endpoint.OptionsChan
 	return err
 }
 
+// SyncKeys has the service store the S3 gateway's access keys on its target.
+func (c *Client) SyncKeys(ctx context.Context) (endpoint.KeysResult, error) {
+	return call[endpoint.KeysResult](ctx, c, testTimeout, "/keys", request{})
+}
+
 // MoveObjects starts, resumes or cancels a move of the S3 gateway's objects, without waiting for it to finish. If q
 // is nil, it only returns the status.
 func (c *Client) MoveObjects(ctx context.Context, q *endpoint.MoveRequest) (endpoint.MoveStatus, error) {

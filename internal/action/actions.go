@@ -135,6 +135,7 @@ var (
 	AddBucketKey     = Action{usage: "coffer s3 key add --bucket NAME"}
 	ShowAccessKey    = Action{usage: "coffer s3 env --key NAME"}
 	RemoveAccessKey  = Action{usage: "coffer s3 key remove NAME"}
+	RestoreAccessKey = Action{usage: "coffer s3 key restore NAME"}
 	ListAccessKeys   = Action{usage: "coffer s3 key list"}
 	MoveObjects      = Action{usage: "coffer s3 move [TARGET]"}
 	ReencryptObjects = Action{usage: "coffer s3 move", purpose: "new key"}

@@ -11,6 +11,7 @@ import (
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/machine/catalog"
+	"coffer/machine/s3keys"
 )
 
 // A Takeover is a [Plan] that this machine has begun to carry out. It has the keys and the old machine's snapshots, so that
@@ -112,6 +113,9 @@ func (t *Takeover) Finish(ctx context.Context) (r Result, err error) {
 		return r, err
 	}
 	if err := config.WritePreserving(t.search.file, t.text, &settings); err != nil {
+		return r, err
+	}
+	if err := s3keys.Inherit(t.search.file, resolved.StateDir); err != nil {
 		return r, err
 	}
 	return r, keyring.At(resolved.StateDir).FinishRecovery()

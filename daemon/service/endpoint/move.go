@@ -17,6 +17,7 @@ import (
 	"coffer/internal/problem"
 	"coffer/internal/sleep"
 	"coffer/machine"
+	"coffer/machine/s3keys"
 	"coffer/proxy/objects"
 	"coffer/seal"
 	"coffer/upstream"
@@ -476,7 +477,10 @@ func (mv *mover) copy(ctx context.Context, e *instance, location machine.ObjectL
 		}
 		return s.CopyTo(ctx, copies, mv.progress)
 	})
-	return errors.Join(err, copies.Close())
+	if err := errors.Join(err, copies.Close()); err != nil {
+		return err
+	}
+	return copyKeys(ctx, e, t, keys)
 }
 
 func (mv *mover) progress(p objects.Progress) {
@@ -553,6 +557,9 @@ func (mv *mover) erase(ctx context.Context, e *instance, t *machine.Target, repo
 	}
 	if role != objectsInUse {
 		if err := objects.Erase(ctx, t.ObjectBackend(), repository, stateDir(t.Machine.Settings)); err != nil {
+			return err
+		}
+		if err := s3keys.Erase(ctx, t, repository); err != nil {
 			return err
 		}
 

@@ -4,7 +4,8 @@
 // The objects live at a location, which is one key's repository on one target (keys.go, location.go). An ownership
 // record stored there, the claim, identifies the only process that may write, and an [Owner] acquires and confirms it
 // (owner.go). The [Runner] serves the gateway as configured (runner.go), reports on it (health.go, certificate.go, check.go),
-// keeps track of which buckets are backed up (backups.go), and moves the objects to another location on request (move.go).
+// keeps track of which buckets are backed up (backups.go), keeps the access keys on the target (access.go),
+// and moves the objects to another location on request (move.go).
 package endpoint
 
 import (
@@ -32,7 +33,6 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/internal/problem"
-	"coffer/internal/secret"
 	"coffer/internal/serve"
 	"coffer/internal/sleep"
 	"coffer/internal/telemetry"
@@ -51,6 +51,7 @@ type Runner struct {
 	metrics telemetry.ScopedRegisterer // of the running gateway
 	log     *zap.Logger
 	mover   *mover
+	access  *keyKeeper
 
 	hasOpened atomic.Bool // a store has been opened
 
@@ -64,13 +65,15 @@ type Runner struct {
 // instance is an S3 gateway and the settings that it was started with.
 type instance struct {
 	*proxy.Endpoint
-	settings config.S3         // without Keys and NoBackup, which may change while the gateway runs
-	keys     []proxy.AccessKey // protected by Runner.mu
+	settings config.S3   // without Keys and NoBackup, which may change while the gateway runs
+	keys     []accessKey // protected by Runner.mu
 	target   *machine.Target
 	owner    *Owner
 	cert     atomic.Pointer[certificate] // nil: plain HTTP
 	health   health
 	moved    atomic.Bool // its objects may be at another location now
+
+	keysAdopted atomic.Uint64 // see [keyKeeper.adopt]
 }
 
 // Problems reports failures of the gateway, damaged objects and unfinished moves.
@@ -97,6 +100,7 @@ func (runner *Runner) Problems() (all problem.List) {
 			add(problem.Endpoint, "the S3 gateway is not working", reason, remedy.Do("Test it", action.EnableEndpoint))
 		}
 	}
+	all = append(all, runner.access.problems()...)
 	if runner.active == nil {
 		return all
 	}
@@ -127,6 +131,12 @@ func (runner *Runner) Problems() (all problem.List) {
 func (runner *Runner) epoch(e *instance) objects.Epoch {
 	return func(ctx context.Context) (first, number uint64, err error) {
 		first, number, err = e.owner.Epoch(ctx)
+		if number != 0 {
+			if failed := runner.access.adopt(ctx, e, first); failed != nil {
+				first, number, err = 0, 0, failed
+			}
+		}
+
 		runner.mu.Lock()
 		defer runner.mu.Unlock()
 
@@ -182,6 +192,7 @@ type Service interface {
 func NewRunner(s Service, m *machine.Machine, reg prometheus.Registerer) *Runner {
 	runner := &Runner{service: s, log: m.Log.Named("s3"), stopServing: func() {}}
 	runner.mover = newMover(runner)
+	runner.access = newKeyKeeper(runner)
 	runner.metrics.Registerer = telemetry.Prefix(reg, "s3")
 	runner.Reload(m)
 	runner.metrics.MustRegister(collector{runner})
@@ -192,6 +203,9 @@ func NewRunner(s Service, m *machine.Machine, reg prometheus.Registerer) *Runner
 // while other changes restart the gateway. If the configuration is invalid, the gateway keeps running as before,
 // except that an access key which has been removed stops working.
 func (runner *Runner) Reload(m *machine.Machine) {
+	runner.access.reload(m)
+	defer runner.access.wake()
+
 	runner.mu.Lock()
 	defer runner.mu.Unlock()
 	runner.settingsErr = runner.apply(m)
@@ -200,10 +214,10 @@ func (runner *Runner) Reload(m *machine.Machine) {
 	}
 
 	if e := runner.active; e != nil {
-		e.keys = slices.DeleteFunc(e.keys, func(old proxy.AccessKey) bool {
+		e.keys = slices.DeleteFunc(e.keys, func(old accessKey) bool {
 			return !slices.ContainsFunc(m.Settings.S3.Keys, func(k config.S3Key) bool { return k.AccessKey == old.ID })
 		})
-		e.SetAccess(e.keys)
+		e.SetAccess(runner.access.accepted(e.keys))
 	}
 }
 
@@ -246,7 +260,7 @@ func (runner *Runner) apply(m *machine.Machine) error {
 		return nil
 	}
 
-	if err := runner.start(next, c, target, keys); err != nil {
+	if err := runner.start(next, c, target, runner.access.accepted(keys)); err != nil {
 		return err
 	}
 	runner.active = next
@@ -278,29 +292,14 @@ func hostOf(c config.S3) string {
 // stateDir returns the state directory of the gateway.
 func stateDir(c *config.Settings) string { return filepath.Join(c.StateDir, "s3") }
 
-// accessKeys returns the access keys in c with their secrets.
-func accessKeys(c *config.Settings) ([]proxy.AccessKey, error) {
-	var keys []proxy.AccessKey
-	for _, k := range c.S3.Keys {
-		key, err := secret.Read(k.SecretFile)
-		if err == nil && len(key) < 8 {
-			err = errors.New("shorter than 8 characters")
-		}
-		if err != nil {
-			return nil, fmt.Errorf("secret of access key %s: %w", k.AccessKey, err)
-		}
-		keys = append(keys, proxy.NewAccessKey(k.AccessKey, key, k.Buckets, k.Rights))
-	}
-	return keys, nil
-}
-
-// MayUse reports whether the gateway accepts k for the given bucket.
-func MayUse(k config.S3Key, bucket string) bool {
-	return (&proxy.AccessKey{Buckets: k.Buckets}).MayUse(bucket)
-}
-
 // Run serves the gateway until ctx is done, switching to a new instance when the configuration changes.
 func (runner *Runner) Run(ctx context.Context) (err error) {
+	ctx, stop := context.WithCancel(ctx)
+	var keeper sync.WaitGroup
+	defer keeper.Wait()
+	defer stop()
+	keeper.Go(func() { runner.access.run(ctx) })
+
 	for ctx.Err() == nil && err == nil {
 		round, end := context.WithCancel(ctx)
 		runner.mu.Lock()
