@@ -39,6 +39,7 @@ type Config struct {
 	Backend  upstream.ObjectBackend // required: where the encrypted objects are stored
 	Keys     Keys                   // required
 	Epoch    objects.Epoch          // nil: nobody else writes to Backend
+	Claim    objects.Epoch          // see [objects.Config]; may be nil
 	StateDir string                 // required: folder for the index and the spool
 	Access   []AccessKey            // client credentials; see SetAccess
 
@@ -243,7 +244,7 @@ func (e *Endpoint) openStore() error {
 	s, err := objects.Open(e.shutdownCtx, objects.Config{
 		Backend: e.config.Backend, Keys: keys, Dir: e.config.StateDir, Log: e.log, Rebuild: rebuild,
 		Changed: e.config.ObjectChanged,
-		Epoch:   e.config.Epoch, EpochInterval: e.epochInterval,
+		Epoch:   e.config.Epoch, EpochInterval: e.epochInterval, Claim: e.config.Claim, ServeEarly: true,
 		CacheDir: objects.CachePath(e.config.StateDir), CacheSize: e.config.CacheSize,
 	})
 	e.openErr.Store(&err)
@@ -253,6 +254,7 @@ func (e *Endpoint) openStore() error {
 	if e.config.ObjectChanged != nil {
 		e.config.ObjectChanged("", "")
 	}
+	s.ContinueTakeover()
 	e.openedStore.Store(s)
 	return nil
 }

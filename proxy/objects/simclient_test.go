@@ -34,6 +34,8 @@ type expectation struct {
 	ghosts  map[string]bool
 	haunted bool
 
+	everLost bool // an old index may still say so
+
 	order int // of the write that has created a version with an ID, or the last confirmed one of a null version
 
 	saved []savedFile // files that have existed
@@ -81,7 +83,7 @@ func (w *world) deleted(n index.Name, confirmed bool) {
 	if confirmed {
 		e.states = map[string]bool{}
 	} else {
-		e.states[isLost] = true
+		e.states[isLost], e.everLost = true, true
 	}
 	e.states[absent] = true
 	e.haunted = !confirmed

@@ -4,12 +4,13 @@ import (
 	"context"
 	"strings"
 	"sync"
+	"time"
 
 	"coffer/test/backendtest"
 	"coffer/upstream"
 )
 
-// This file has the steps of the simulation in which listings are out of date.
+// This file has the steps of the simulation in which a listing or the replica is out of date.
 
 // drive is a backend whose listings can lag or take long.
 type drive struct {
@@ -123,6 +124,7 @@ func (w *world) lag() {
 	w.resumePredecessor()
 	w.must(w.current.store.Compare(w.ctx, nil))
 	w.log("listings lag")
+	w.lagged = true
 	visible := make(map[string]bool)
 	for _, name := range backendtest.List(w.t, w.target, "", "") {
 		visible[name] = true
@@ -149,4 +151,50 @@ func (w *world) lag() {
 	w.log("listings catch up")
 	w.drive.set(nil, nil)
 	w.must(s.Compare(w.ctx, nil))
+}
+
+// overlap lets the gateway serve clients after its successor has started to load the replica.
+func (w *world) overlap() {
+	old := w.current
+	w.must(old.store.CheckEpoch(w.ctx))
+	w.duringWait.Store(new(func() {
+		next := w.current
+		w.current = old
+		for range 2 {
+			w.serveWithoutCrash()
+		}
+		w.stop(old, false)
+		w.current = next
+	}))
+	w.log("overlap")
+	w.replaceGateway()
+}
+
+// expireTombstones writes the base that follows some weeks later. Afterwards, a deleted file can return, but one that the target
+// still has must stay hidden.
+func (w *world) expireTombstones() {
+	s := w.current.store
+	w.log("weeks pass")
+	s.replica.cleanAt = time.Time{}
+	w.must(s.Compare(w.ctx, nil))
+	if s.replica.cleanAt.IsZero() {
+		return
+	}
+	s.replica.cleanAt = s.replica.cleanAt.Add(2 * tombstoneLife)
+	s.replica.broken = true
+	w.attempt("store a base", func(s *Store) error {
+		defer func() { s.replica.cleanAt = time.Time{} }()
+		return s.compactReplica(w.ctx)
+	}, func(bool) { w.forgetDeletions() })
+}
+
+func (w *world) forgetDeletions() {
+	for _, n := range w.names {
+		if e := w.expectation(n); e.states[absent] && len(w.filesOf(n)) == 0 {
+			e.haunted = true
+			if e.everLost || w.lagged || len(e.ghosts) > 0 {
+				e.states[isLost] = true
+			}
+		}
+	}
 }

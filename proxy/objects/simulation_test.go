@@ -77,10 +77,13 @@ type world struct {
 	resume  func()     // lets a paused predecessor finish; nil if there is none
 	delayed []func()   // requests that have yet to arrive
 
+	duringWait atomic.Pointer[func()] // what a predecessor does while the next gateway waits for it
+
 	names         []index.Name // in the order of their first use
 	lastUsed      index.Name
 	expected      map[index.Name]*expectation
 	replicaHarmed bool
+	lagged        bool
 	suspended     bool     // versioning in the bucket "versions"
 	completion    *request // of an unfinished upload
 }
@@ -145,8 +148,12 @@ func (w *world) must(err error) {
 
 func (w *world) takeStep(harmReplica bool) {
 	switch n := w.rand.IntN(100); {
-	case n < 38:
+	case n < 34:
 		w.serve()
+	case n < 36:
+		w.expireTombstones()
+	case n < 38:
+		w.overlap()
 	case n < 40:
 		w.toggleVersioning()
 	case n < 44:
@@ -200,9 +207,15 @@ func (w *world) open(g *gateway, isOwner func() bool) (err error) {
 		}
 		return first, number, nil
 	}
+	afterWait := func(ctx context.Context) (uint64, uint64, error) {
+		if work := w.duringWait.Swap(nil); work != nil {
+			(*work)()
+		}
+		return epoch(ctx)
+	}
 	g.later = new(postponed)
 	g.store, err = Open(w.ctx, Config{
-		Backend: g.link, Keys: g.keys, Dir: g.dir, Log: zap.NewNop(), Epoch: epoch, EpochInterval: time.Hour,
+		Backend: g.link, Keys: g.keys, Dir: g.dir, Log: zap.NewNop(), Epoch: afterWait, EpochInterval: time.Hour,
 		Claim: epoch, ServeEarly: true,
 		maxRewrite: simulatedMaxRewrite, background: g.later,
 	})
@@ -445,8 +458,13 @@ func (w *world) loseObject() {
 	for _, name := range w.filesOf(n) {
 		w.must(w.target.Delete(w.ctx, name))
 	}
-	e.states[isLost] = true
-	w.maintain()
+	e.states[isLost], e.everLost = true, true
+	if w.rand.IntN(2) == 0 {
+		w.maintain()
+	} else {
+		w.stop(w.current, false)
+		w.replaceGateway()
+	}
 }
 
 // harmReplica deletes or damages some files of the replica, sometimes just before a takeover.

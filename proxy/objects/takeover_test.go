@@ -11,6 +11,21 @@ import (
 	"coffer/upstream"
 )
 
+// watchedListings is a backend that calls a function, unless it is nil, before each listing.
+type watchedListings struct {
+	upstream.ObjectBackend
+	before func() error
+}
+
+func (b *watchedListings) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+	if b.before != nil {
+		if err := b.before(); err != nil {
+			return err
+		}
+	}
+	return b.ObjectBackend.List(ctx, prefix, after, fn)
+}
+
 // A new machine loads the replica while its predecessor may still write, and serves keys before the comparison, at the cost of one
 // listing for each.
 func TestServingBeforeComparison(t *testing.T) {
@@ -23,7 +38,8 @@ func TestServingBeforeComparison(t *testing.T) {
 	old.faults.Reset()
 
 	s := &testStore{t: t, config: old.config, faults: old.faults}
-	s.config.Dir, s.config.ServeEarly = dir, true
+	listings := &watchedListings{ObjectBackend: s.faults}
+	s.config.Dir, s.config.Backend, s.config.ServeEarly = dir, listings, true
 	s.config.Claim = func(context.Context) (uint64, uint64, error) { return 2, 2, nil }
 	waited := false
 	s.config.Epoch = func(context.Context) (uint64, uint64, error) {
@@ -46,20 +62,27 @@ func TestServingBeforeComparison(t *testing.T) {
 		}
 	}
 	s.faults.Reset()
+	lists := 0
+	listings.before = func() error {
+		lists++
+		return nil
+	}
 	s.find("unchanged")
 	s.find("unchanged")
-	if lists, reads := s.faults.Calls(faulty.List), s.faults.Calls(faulty.Head)+s.faults.Calls(faulty.Get); lists != 1 || reads != 0 {
+	if reads := s.faults.Calls(faulty.Head) + s.faults.Calls(faulty.Get); lists != 1 || reads != 0 {
 		t.Errorf("finding a key twice takes %d listings and %d other requests, want 1 and 0", lists, reads)
 	}
 
 	// The comparison first fails, and then takes too long.
-	s.faults.Add(faulty.Fault{Op: faulty.List, Err: upstream.ErrUnavailable})
+	listings.before = func() error { return upstream.ErrUnavailable }
 	if err := s.AwaitTakeover(ctx); !errors.Is(err, upstream.ErrUnavailable) {
 		t.Errorf("without listings: %v", err)
 	}
-	s.faults.Reset()
 	release := make(chan struct{})
-	s.faults.Add(faulty.Fault{Op: faulty.List, Until: release})
+	listings.before = func() error {
+		<-release
+		return nil
+	}
 	if err := s.awaitTakeoverFor(ctx, time.Millisecond); !errors.Is(err, ErrRebuilding) || !s.IsTakingOver() {
 		t.Errorf("during the comparison: %v", err)
 	}
