@@ -185,6 +185,11 @@ bench-s3: ## the S3 gateway against rclone serve s3 over crypt, both over MinIO
 	go test ./proxy -run '^$$' -bench MillionKeys -benchtime 1x | grep -E '^ratio|^---|^ok|FAIL'
 	go run ./test/bench/s3 $(ARGS)
 
+.PHONY: bench-takeover
+bench-takeover: ON ?= minio|synthetic
+bench-takeover: $(TOOLS)/minio ## a new S3 gateway takes over a million objects at 120 Mbit/s (ON=synthetic ARGS="-takeover.objects 10000000 -takeover.keep DIR")
+	go test -timeout 0 -run '^$$' -bench 'Takeover/($(ON))' -benchtime 1x ./proxy/objects -args $(ARGS)
+
 .PHONY: bench-daemon
 bench-daemon: ## the cost of cofferd with a million files, and the latency from save to backup while other files are busy (ARGS="-scale 0.05" for a quick run)
 	go run ./test/bench/daemon $(ARGS)

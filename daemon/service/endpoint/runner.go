@@ -274,7 +274,8 @@ func (runner *Runner) start(
 ) (err error) {
 	e.owner = NewOwner(target, lockScope(c.StateDir))
 	e.Endpoint, err = proxy.New(proxy.Config{
-		Backend: target.ObjectBackend(), Keys: e.owner, Epoch: runner.epoch(e), Access: keys, Report: e.health.recordRequest,
+		Backend: target.ObjectBackend(), Keys: e.owner, Epoch: runner.epoch(e), Claim: e.owner.Claim,
+		Access: keys, Report: e.health.recordRequest,
 		StateDir: stateDir(c), Region: e.settings.Region, Domain: e.settings.Domain, Host: hostOf(e.settings),
 		Log: runner.log, Metrics: &runner.metrics, BucketChanged: runner.followBucket, ObjectChanged: runner.reportChange,
 		LogNames: e.settings.LogNames, TrustedProxies: e.settings.ProxyNetworks(),
