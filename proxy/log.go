@@ -30,12 +30,14 @@ func (e *Endpoint) logRequest(rq *request, took time.Duration, failure *s3.Error
 		zap.String("id", rq.id), zap.String("operation", rq.op.name), zap.Int("status", rec.status),
 		zap.Int64("sent", rec.sent), zap.Duration("took", took), zap.String("client", rq.RemoteAddr),
 	)
+
 	if address, ok := e.forwardedAddress(rq.Request); ok {
 		fields = append(fields, zap.Stringer("forwarded_for", address))
 	}
 	if rq.accessKey != nil {
 		fields = append(fields, zap.String("access_key", rq.accessKey.ID))
 	}
+
 	if bucket != "" {
 		fields = append(fields, zap.String("bucket", bucket))
 	}
@@ -45,6 +47,7 @@ func (e *Endpoint) logRequest(rq *request, took time.Duration, failure *s3.Error
 	if e.config.LogNames {
 		fields = appendNames(fields, rq)
 	}
+
 	if failure != nil {
 		fields = append(fields, zap.String("code", failure.Code))
 	}
