@@ -58,6 +58,7 @@ type Runner struct {
 	mu               sync.Mutex
 	active           *instance // the gateway that should run; nil: none
 	stopServing      func()    // stops the running gateway; then run starts the new one
+	offStateDir      string    // the state directory, once the settings have turned the gateway off
 	settingsErr      error     // the error in the latest configuration, if any
 	otherEndpointErr error     // not nil: another machine's gateway uses the target
 }
@@ -230,6 +231,7 @@ func (runner *Runner) apply(m *machine.Machine) error {
 	}
 	if c.S3.Listen == "" {
 		runner.active = nil
+		runner.offStateDir = stateDir(c)
 		runner.stopServing()
 		return nil
 	}
@@ -276,7 +278,8 @@ func (runner *Runner) start(
 	e.Endpoint, err = proxy.New(proxy.Config{
 		Backend: target.ObjectBackend(), Keys: e.owner, Epoch: runner.epoch(e), Claim: e.owner.Claim,
 		Access: keys, Report: e.health.recordRequest,
-		StateDir: stateDir(c), Region: e.settings.Region, Domain: e.settings.Domain, Host: hostOf(e.settings),
+		CacheSize: cacheSize(e.settings, target.Target),
+		StateDir:  stateDir(c), Region: e.settings.Region, Domain: e.settings.Domain, Host: hostOf(e.settings),
 		Log: runner.log, Metrics: &runner.metrics, BucketChanged: runner.followBucket, ObjectChanged: runner.reportChange,
 		LogNames: e.settings.LogNames, TrustedProxies: e.settings.ProxyNetworks(),
 		TakeoverAdvice: fmt.Sprintf("Run %q for details.", action.ShowStatus),
@@ -308,6 +311,7 @@ func (runner *Runner) Run(ctx context.Context) (err error) {
 		runner.stopServing = end
 		runner.mu.Unlock()
 		if e == nil {
+			runner.removeCache()
 			<-round.Done()
 		} else {
 			err = runner.serve(round, e)
