@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -87,7 +88,7 @@ func (l *lazyTransport) load() (*http.Transport, error) {
 	}
 
 	base := http.DefaultTransport.(*http.Transport).Clone()
-	base.MaxIdleConnsPerHost = 64
+	base.MaxIdleConnsPerHost = 256 // as many as the S3 gateway admits requests, or a busy one would keep reconnecting
 	base.MaxIdleConns = 0
 	base.ReadBufferSize = 16 << 10
 	base.WriteBufferSize = 16 << 10
@@ -122,7 +123,7 @@ func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 		t.prepareBody(req, timer, timeout)
 	}
 
-	resp, err := t.base.RoundTrip(req)
+	resp, err := t.send(req)
 	responded.Store(true)
 	timer.Stop()
 	if err != nil {
@@ -194,6 +195,26 @@ func (t *transport) prepareBody(req *http.Request, timer *time.Timer, timeout ti
 	if req.Header.Get("If-None-Match") != "" || req.Header.Get("If-Match") != "" {
 		req.Header.Set("Expect", "100-continue")
 	}
+}
+
+// maxInlineBody is the largest body that fits into the write buffer together with the headers.
+const maxInlineBody = 12 << 10
+
+// send passes req on. It first loads a small body into memory, because net/http sends any other kind in a write of its own,
+// after the headers. It does so only if a header has the checksum of the body, which is then known not to be a slow stream.
+func (t *transport) send(req *http.Request) (*http.Response, error) {
+	isSmall := req.ContentLength > 0 && req.ContentLength <= maxInlineBody
+	if !isSmall || req.Header.Get("X-Amz-Checksum-Crc32c") == "" {
+		return t.base.RoundTrip(req)
+	}
+
+	content := bytes.NewBuffer(make([]byte, 0, req.ContentLength+bytes.MinRead))
+	_, err := content.ReadFrom(req.Body)
+	if err := cmp.Or(err, req.Body.Close()); err != nil {
+		return nil, err
+	}
+	req.Body = io.NopCloser(content)
+	return t.base.RoundTrip(req)
 }
 
 // body replaces the Read method of a request or response body.

@@ -105,7 +105,7 @@ func (r *reader) readBlock(p []byte) (n int, err error) {
 	b := r.blocks[0]
 	end := min(r.end, b.end())
 	if r.file == nil {
-		r.file, err = os.Open(r.cache.path(b))
+		r.file, err = os.OpenFile(r.cache.path(b), os.O_RDONLY|noPolling, 0)
 		if err != nil {
 			return 0, err
 		}

@@ -7,9 +7,13 @@ import (
 	"io/fs"
 	"os"
 	"sync"
+	"syscall"
 
 	"coffer/seal"
 )
+
+// noPolling has no effect on a regular file, but saves the four system calls with which package os would try to make it pollable.
+const noPolling = syscall.O_NONBLOCK
 
 // bufferSize is large enough to read or write a small object with one system call. Whole chunks bypass the buffer.
 const bufferSize = 16 << 10
@@ -115,7 +119,7 @@ func (w *Writer) startBlock() (err error) {
 
 // create creates the file of b, and also the directory, which the user may delete at any time.
 func (c *Cache) create(b *block) (*os.File, error) {
-	const flags = os.O_WRONLY | os.O_CREATE | os.O_EXCL
+	const flags = os.O_WRONLY | os.O_CREATE | os.O_EXCL | noPolling
 	f, err := os.OpenFile(c.path(b), flags, 0o600)
 	if !errors.Is(err, fs.ErrNotExist) {
 		return f, err

@@ -16,6 +16,7 @@ type Batch struct {
 	batch    *pebble.Batch
 	resolved []Name
 	changed  []Name          // for the journal
+	buckets  []string        // whose rows change
 	dropped  []seal.ObjectID // for [Index.OnDrop]
 	visible  []Name          // for [Index.OnChange]
 	err      error
@@ -111,12 +112,14 @@ func (b *Batch) deleteRows(bucket, key string, o *Object) {
 // PutBucket adds or replaces a bucket.
 func (b *Batch) PutBucket(name string, bucket *Bucket) {
 	b.set(bucketKey(name), bucket)
+	b.buckets = append(b.buckets, name)
 	b.noteVisible(name, "")
 }
 
 // DropBucket removes a bucket.
 func (b *Batch) DropBucket(name string) {
 	b.delete(bucketKey(name))
+	b.buckets = append(b.buckets, name)
 	b.noteVisible(name, "")
 }
 
@@ -160,6 +163,9 @@ func (b *Batch) finish(options *pebble.WriteOptions) error {
 	defer b.batch.Close()
 	if err := b.commitWithJournal(options); err != nil {
 		return err
+	}
+	for _, name := range b.buckets {
+		b.index.buckets.forget(name)
 	}
 	b.index.commits.Add(1)
 	for _, n := range b.visible {

@@ -58,6 +58,7 @@ type Index struct {
 	hasUnidentified atomic.Bool
 	commits         atomic.Uint64
 	journal         journal
+	buckets         bucketCache
 	onDrop          func(seal.ObjectID)      // may be nil
 	onChange        func(bucket, key string) // may be nil
 

@@ -147,15 +147,6 @@ type UploadedPart struct {
 	Modified    int64         `cbor:"9,keyasint"`
 }
 
-// Bucket returns a bucket, or ErrNoBucket.
-func (ix *Index) Bucket(name string) (*Bucket, error) {
-	b, err := get[Bucket](ix, bucketKey(name))
-	if err == nil && b == nil {
-		err = ErrNoBucket
-	}
-	return b, err
-}
-
 // Find returns the key's newest version for which match returns true, or nil if there is none. The result may be a
 // delete marker.
 func (ix *Index) Find(bucket, key string, match func(*Object) bool) (found *Object, err error) {
