@@ -44,7 +44,7 @@ func startTargets(t *testing.T, roundTrip time.Duration, names ...string) (*test
 			endpoint = o.link.To(t, endpoint)
 		}
 		o.start(server, endpoint)
-		o.process.WaitUntil(name, func() bool { return o.request("PUT", "bench", nil, "") == nil })
+		o.process.WaitUntil(name, func() bool { return o.hasBucket() || o.request("PUT", "bench", nil, "") == nil })
 		o.idle = bench.Used(o.process).RSS
 		targets = append(targets, o)
 	}
@@ -76,11 +76,11 @@ func (o *target) start(server *testminio.Server, endpoint string) {
 func (o *target) startCoffer(endpoint string) {
 	m := o.machine
 	m.SetUp(endpoint + "/" + o.name)
-	m.Append("coffer.toml", "\n[s3]\nno_backup = ['*']\n") // the other servers make no backups either
 	o.command = []string{"cofferd"}
 	o.process = m.Start("cofferd")
 	m.WaitForOutput(0, "The S3 gateway is on", "coffer", "s3", "on", "--listen", testuser.FreeAddress(m.T))
-	must(m.T, json.Unmarshal([]byte(m.Must("coffer", "s3", "env", "--json")), o))
+	m.Must("coffer", "s3", "add", "bench", "--no-backup") // the other servers make no backups either
+	must(m.T, json.Unmarshal([]byte(m.Must("coffer", "s3", "env", "--json", "--key", "bench")), o))
 }
 
 func (o *target) startRclone(endpoint string, options ...string) {
@@ -97,6 +97,8 @@ func (o *target) startRclone(endpoint string, options ...string) {
 	}, options...)
 	o.process = m.Start(program, o.command[1:]...)
 }
+
+func (o *target) hasBucket() bool { return o.request("HEAD", "bench", nil, "") == nil }
 
 // settle waits for the requests that follow the answers of o, and returns the number of all that it has sent to MinIO.
 func (o *target) settle() int64 {
@@ -131,7 +133,7 @@ func (o *target) emptyCache() {
 	o.process.Stop()
 	m.Must("rm", "-rf", cofferCache, rcloneCache)
 	o.process = m.Start(o.command[0], o.command[1:]...)
-	o.process.WaitUntil(o.name, func() bool { return o.request("HEAD", "bench", nil, "") == nil })
+	o.process.WaitUntil(o.name, o.hasBucket)
 
 	// This waits for the comparison that follows a start.
 	if o.command[0] == "cofferd" {
