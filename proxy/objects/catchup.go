@@ -62,6 +62,9 @@ func (s *Store) catchUpUnlocked(bucket, key string) error {
 	if !s.isBehind(bucket, key) {
 		return nil
 	}
+	if _, invalid := s.locate(bucket, key, ""); invalid != nil {
+		return nil //nolint:nilerr // no file can have such a name, so the index is right to lack it
+	}
 	ctx, cancel := context.WithTimeout(s.epoch.life, resolveTimeout)
 	defer cancel()
 
