@@ -330,9 +330,7 @@ func (s *survey) explainsMissingFile(unvouched bool) bool {
 func (s *Store) dropDeleted(loc location, o *index.Object) error {
 	c := s.index.NewBatch()
 	c.DropObject(loc.bucket, loc.key, o)
-	t := s.tombstoneForMissing(o.LastWrite(), o.Deleting)
-	t.Imported = t.Imported || o.Imported
-	c.PutTombstone(loc.Name(), t)
+	c.PutTombstone(loc.Name(), s.tombstoneForMissing(o.LastWrite(), o.Deleting))
 	return c.Commit()
 }
 

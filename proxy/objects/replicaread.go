@@ -25,9 +25,6 @@ const (
 	deltaTag      = replicaFolder + "delta."
 )
 
-// maxSurveyRounds limits how often the replica is listed again because a file has vanished.
-const maxSurveyRounds = 4
-
 func (s *Store) replicaName(f index.ReplicaFile) string {
 	if f.Base {
 		return withGeneration(s.prefix()+baseTag, f.Generation)
@@ -69,29 +66,22 @@ func (m *replicaMerge) survey(ctx context.Context) error {
 	r.upkeep.Lock()
 	defer r.upkeep.Unlock()
 
-	for round := 1; ; round++ {
-		listed, err := m.listReplica(ctx)
-		if err != nil {
-			return err
-		}
-		own, err := m.ownReplicaFiles(ctx)
-		if err != nil {
-			return err
-		}
-		if err := m.checkOwnFiles(ctx, own, listed); err != nil {
-			return err
-		}
-
-		// A predecessor deletes a file only after storing its replacement, which the next listing shows.
-		m.vanished = false
-		if err := m.mergeFiles(ctx, m.unreadFiles(listed, own)); err != nil {
-			return err
-		}
-		if !m.vanished || round == maxSurveyRounds {
-			r.surveyed = true
-			return nil
-		}
+	listed, err := m.listReplica(ctx)
+	if err != nil {
+		return err
 	}
+	own, err := m.ownReplicaFiles(ctx)
+	if err != nil {
+		return err
+	}
+	if err := m.checkOwnFiles(ctx, own, listed); err != nil {
+		return err
+	}
+	if err := m.mergeFiles(ctx, m.unreadFiles(listed, own)); err != nil {
+		return err
+	}
+	r.surveyed = true
+	return nil
 }
 
 // listReplica returns the files of the replica by name, with their sizes in the listing.
@@ -165,8 +155,7 @@ type replicaMerge struct {
 	progress   *Rebuild
 	newestBase uint64 // the generation of the newest intact base so far
 
-	results  sync.Mutex // guards vanished and replica.others while files are read concurrently
-	vanished bool
+	results sync.Mutex // guards replica.others while files are read concurrently
 }
 
 // mergeFiles imports the given files, which must be sorted newest first.
@@ -228,7 +217,7 @@ func (m *replicaMerge) mergeFile(ctx context.Context, f index.ReplicaFile) (inta
 	defer m.results.Unlock()
 	switch {
 	case errors.Is(err, upstream.ErrNotExist):
-		m.vanished = true
+		// A predecessor deletes a file only after storing its replacement, which the next survey finds.
 		return false, nil
 	case isDamage(err):
 		m.log.Warn("a file of the index on the target is damaged, so deleted objects may be reported as lost", zap.Error(err))

@@ -94,13 +94,16 @@ func (w *world) anyVersion() index.Name {
 	if len(w.names) == 0 {
 		w.use(w.anyKey("plain"))
 	}
-	if w.rand.IntN(3) == 0 {
+	if !w.scripted && w.rand.IntN(3) == 0 {
 		w.lastUsed = w.names[w.rand.IntN(len(w.names))]
 	}
 	return w.lastUsed
 }
 
 func (w *world) anyKey(bucket string) index.Name {
+	if w.scripted {
+		return index.Name{Bucket: bucket, Key: "key"}
+	}
 	return index.Name{Bucket: bucket, Key: fmt.Sprint("key", w.rand.IntN(2))}
 }
 
@@ -120,7 +123,6 @@ func (w *world) newRequest() (string, request) {
 }
 
 func (w *world) newObjectRequest() (string, request) {
-	w.requests++
 	switch n := w.rand.IntN(22); {
 	case n < 5:
 		return w.put("plain")
@@ -139,6 +141,7 @@ func (w *world) newObjectRequest() (string, request) {
 // newWrite returns the name of a new version of a key, and a function that prepares its write. It chooses the ID itself, because a
 // client does not learn that of a failed request.
 func (w *world) newWrite(bucket string) (n index.Name, prepare func(*Store) (*Write, error)) {
+	w.requests++
 	n = w.anyKey(bucket)
 	if bucket == "versions" && !w.suspended {
 		n.Version = fmt.Sprintf("%032x", w.requests)
@@ -161,7 +164,11 @@ func (w *world) newWrite(bucket string) (n index.Name, prepare func(*Store) (*Wr
 
 // newContent returns a text that no other request has. Objects above simulatedMaxRewrite get attribute files.
 func (w *world) newContent() string {
-	return fmt.Sprintf("%0*d", simulatedMaxRewrite+w.rand.IntN(3), w.requests)
+	size := simulatedMaxRewrite + 1
+	if !w.scripted && w.rand.IntN(3) == 0 {
+		size = simulatedMaxRewrite
+	}
+	return fmt.Sprintf("%0*d", size, w.requests)
 }
 
 func (w *world) put(bucket string) (string, request) {
@@ -230,6 +237,7 @@ func (w *world) putMarker() (string, request) {
 }
 
 func (w *world) setTag(n index.Name) (string, request) {
+	w.requests++
 	tag := fmt.Sprint("tag", w.requests)
 	headers := map[string]string{"tag": tag}
 	byCopy := n.Bucket == "plain" && w.rand.IntN(2) == 0

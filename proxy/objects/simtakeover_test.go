@@ -118,11 +118,8 @@ func (w *world) serveWithoutCrash() {
 	r.record(err == nil)
 }
 
-// lag hides new files from listings, during which another gateway takes over. It may give wrong answers until the files appear, but
-// must do nothing that it cannot undo then.
-func (w *world) lag() {
-	w.resumePredecessor()
-	w.must(w.current.store.Compare(w.ctx, nil))
+// freezeListings hides all files that are written from now on.
+func (w *world) freezeListings() {
 	w.log("listings lag")
 	w.lagged = true
 	visible := make(map[string]bool)
@@ -130,7 +127,14 @@ func (w *world) lag() {
 		visible[name] = true
 	}
 	w.drive.set(visible, nil)
+}
 
+// lag hides new files from listings, during which another gateway takes over. It may give wrong answers until the files appear, but
+// must do nothing that it cannot undo then.
+func (w *world) lag() {
+	w.resumePredecessor()
+	w.must(w.current.store.Compare(w.ctx, nil))
+	w.freezeListings()
 	for range 3 {
 		what, r := w.newObjectRequest()
 		err := r.send(w.current.store)

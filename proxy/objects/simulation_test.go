@@ -38,9 +38,10 @@ const (
 // seed fixes the steps, although the order of concurrent requests may vary. In odd seeds, the target loses and damages files of
 // the replica, and in even ones it loses objects. Each history ends with forged replicas, which must not cost any object.
 func TestSimulation(t *testing.T) {
+	runScripts(t)
 	for seed := range cmp.Or(*simulationSeeds, need.Rounds(t, 2, 30)) {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
-			w := newWorld(t, uint64(seed))
+			w := newWorld(t, uint64(seed), false)
 			for w.step = 1; w.step <= simulationSteps; w.step++ {
 				w.takeStep(seed%2 == 1)
 
@@ -65,7 +66,8 @@ type world struct {
 	target   upstream.ObjectBackend
 	drive    *drive // the target, as gateways see it
 	step     int
-	requests int // that clients have made
+	requests int  // that clients have made
+	scripted bool // there is one key, and no mishap unless the script asks for it
 	trace    []string
 
 	keys    *seal.Keys
@@ -98,7 +100,7 @@ type gateway struct {
 	later *postponed // the deletions that follow the answers of store
 }
 
-func newWorld(t *testing.T, seed uint64) *world {
+func newWorld(t *testing.T, seed uint64, scripted bool) *world {
 	// Use a RAM disk if there is one, because a history syncs thousands of times.
 	dir, err := os.MkdirTemp("/dev/shm", "coffer-")
 	if err != nil {
@@ -106,7 +108,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 	}
 	w := &world{
 		t: t, ctx: context.WithoutCancel(t.Context()), rand: rand.New(rand.NewPCG(seed, 0)), dir: dir, keys: seal.NewKey().Keys(seal.NewID()),
-		expected: make(map[index.Name]*expectation),
+		expected: make(map[index.Name]*expectation), scripted: scripted,
 	}
 	t.Cleanup(func() {
 		w.resumePredecessor()
@@ -123,7 +125,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 	w.must(s.SetVersioning(w.ctx, "versions", "Enabled"))
 
 	// Half of the histories start with a base.
-	if seed%4 < 2 {
+	if !scripted && seed%4 < 2 {
 		w.serveWithoutCrash()
 		s.Maintain(w.ctx)
 	}
@@ -227,7 +229,7 @@ func (w *world) start(g *gateway) {
 	w.current = g
 	w.owner.Store(g)
 	isOwner := func() bool { return w.owner.Load() == g }
-	if w.rand.IntN(4) == 0 {
+	if !w.scripted && w.rand.IntN(4) == 0 {
 		g.link.plan(crashAfter, 1+w.rand.IntN(12), true)
 	}
 	err := w.open(g, isOwner)
@@ -286,7 +288,7 @@ func (w *world) heal(g *gateway) bool {
 
 // attempt calls do, which may meet a mishap, and then report. It restarts or replaces the gateway if that was a crash.
 func (w *world) attempt(what string, do func(*Store) error, report func(succeeded bool)) {
-	m, risky := mishap(w.rand.IntN(int(pauseAll))), w.rand.IntN(2) == 0
+	m, risky := mishap(w.rand.IntN(int(pauseAll))), !w.scripted && w.rand.IntN(2) == 0
 	if risky {
 		w.current.link.plan(m, 1+w.rand.IntN(5)/2, false)
 	}
@@ -367,11 +369,7 @@ func (w *world) pauseAndReplace() {
 	}
 	r.record(false)
 
-	// The successor waits until the last check of the claim has expired.
-	w.owner.Store(nil)
-	for a := range accessKinds {
-		old.store.epoch.confirmed[a].Store(0)
-	}
+	w.expireClaim(old)
 
 	// The predecessor goes on with requests that it had already accepted.
 	w.resume = func() {
@@ -388,6 +386,14 @@ func (w *world) pauseAndReplace() {
 		w.stop(old, true)
 	}
 	w.replaceGateway()
+}
+
+// expireClaim is the wait of a successor, after which the last check of the claim by g is too old.
+func (w *world) expireClaim(g *gateway) {
+	w.owner.Store(nil)
+	for a := range accessKinds {
+		g.store.epoch.confirmed[a].Store(0)
+	}
 }
 
 func (w *world) resumePredecessor() {
@@ -434,12 +440,15 @@ func (w *world) saveFiles(n index.Name, content string) {
 
 // bringBack restores a file that has been deleted or replaced.
 func (w *world) bringBack() {
-	n := w.anyVersion()
-	e := w.expectation(n)
-	if len(e.saved) == 0 {
-		return
+	if saved := w.expectation(w.anyVersion()).saved; len(saved) > 0 {
+		w.bringBackSaved(w.rand.IntN(len(saved)))
 	}
-	f := e.saved[w.rand.IntN(len(e.saved))]
+}
+
+// bringBackSaved restores the ith file of the last version that a client has used.
+func (w *world) bringBackSaved(i int) {
+	n, e := w.lastUsed, w.expectation(w.lastUsed)
+	f := e.saved[i]
 	w.log("bring back ", n, " ", f.content)
 	backendtest.Put(w.t, w.target, f.Name, f.data, upstream.PutOptions{Meta: f.Meta})
 	e.ghosts[f.content] = true
