@@ -5,13 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"time"
 
 	"coffer/backup/internal/chunk"
 	"coffer/backup/internal/scan"
+	"coffer/backup/internal/store"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/backup/tree"
@@ -46,8 +46,14 @@ func (r *ImportReport) Add(other ImportReport) {
 type foreign interface {
 	// dir returns the entries of a directory, ascending by name.
 	dir(ctx context.Context, e *foreignEntry) ([]foreignEntry, error)
-	// open returns the data of a file, without its holes.
-	open(ctx context.Context, e *foreignEntry) io.Reader
+	// prefetch loads directories with concurrent requests, so that dir need not wait for each.
+	prefetch(ctx context.Context, dirs []*foreignEntry)
+	// pieces returns the chunks of a file, in order.
+	pieces(ctx context.Context, e *foreignEntry) ([]piece, error)
+	// read fetches pieces of one pack, sorted by location, and returns a result for each. Calls may be concurrent.
+	read(ctx context.Context, pieces []piece) []fetched
+	// hasChunksOf reports whether the same data has the same chunks in the destination.
+	hasChunksOf(to *store.Store) bool
 }
 
 // foreignSnapshot is a snapshot in the foreign repository. Origin holds its original ID, and its root directory is in
@@ -64,20 +70,37 @@ type foreignEntry struct {
 	from any    // the location of the content in the other repository
 }
 
+// A batch ends after this many snapshots, or with the snapshot that brings its new content to this many bytes. The limits bound
+// what an interrupted import has to repeat.
+const (
+	batchSnapshots = 256
+	batchBytes     = 1 << 30
+)
+
 // importer imports snapshots, keeping track of the files and directories that the destination already has.
+//
+// It works in batches, whose snapshots share packs and are confirmed together. It first searches them for new content, then copies
+// that in the order of the other repository's packs, and finally stores the directories and publishes the snapshots.
 type importer struct {
-	to        *snapshot.Manager
-	from      foreign
-	publisher *snapshot.Publisher
-	intake    *scan.Intake
-	log       report.Log
-	progress  func(report.Progress)
-	started   time.Time
-	result    ImportReport
-	stats     report.Statistics // of the current snapshot
-	lost      []string          // likewise: the paths that could not be read
-	dirs      map[string]knownDir
-	files     map[string]content
+	to         *snapshot.Manager
+	from       foreign
+	sameChunks bool // see [foreign.hasChunksOf]
+	publisher  *snapshot.Publisher
+	intake     *scan.Intake
+	log        report.Log
+	progress   func(report.Progress)
+	started    time.Time
+	result     ImportReport
+
+	fetched int64             // bytes of content that the current batch has copied
+	stored  report.Statistics // Files and Bytes of the batch's snapshots whose directories are stored
+	stats   report.Statistics // of the current snapshot
+	lost    []string          // likewise: the paths that could not be read
+
+	dirs       map[string]knownDir
+	files      map[string]content
+	lostDirs   map[string]error
+	lostChunks map[chunk.ID]error // only with sameChunks
 }
 
 // knownDir is an already imported directory and the totals of its contents.
@@ -92,25 +115,38 @@ type knownDir struct {
 type content struct {
 	ids   []chunk.ID
 	flags uint8 // the flags that depend on the content
+	fresh bool  // no snapshot has counted it as new yet
+	read  int64 // bytes that were read for it
+	err   error // why the original is unreadable
 }
 
 func contentOf(e *tree.Entry) content {
 	return content{ids: e.Content, flags: e.Flags & (tree.Indirect | tree.HighEntropy)}
 }
 
+// justRead marks c as the result of reading n bytes.
+func (c content) justRead(n int64) content {
+	c.fresh = true
+	c.read = n
+	return c
+}
+
 // importSnapshots copies the given snapshots from another repository, skipping those that the destination already
-// has. The snapshots must be sorted oldest first. An interrupted import keeps the finished snapshots, and the next
+// has. The snapshots must be sorted oldest first. An interrupted import keeps the finished batches, and the next
 // run picks up the rest.
 func importSnapshots(
 	ctx context.Context, from foreign, source []*foreignSnapshot, to *snapshot.Manager, progress func(report.Progress),
 ) (ImportReport, error) {
 	im := &importer{
-		to:       to,
-		from:     from,
-		progress: progress,
-		started:  time.Now(),
-		dirs:     make(map[string]knownDir),
-		files:    make(map[string]content),
+		to:         to,
+		from:       from,
+		progress:   progress,
+		started:    time.Now(),
+		dirs:       make(map[string]knownDir),
+		files:      make(map[string]content),
+		sameChunks: from.hasChunksOf(to.Store),
+		lostDirs:   make(map[string]error),
+		lostChunks: make(map[chunk.ID]error),
 	}
 
 	err := im.all(upstream.LongTask(ctx), source)
@@ -150,23 +186,28 @@ func (im *importer) all(ctx context.Context, source []*foreignSnapshot) (err err
 		return err
 	}
 
+	var todo []*foreignSnapshot
 	for _, f := range source {
-		if s := known.copyOf(f); s != nil {
-			im.result.Existing++
-
-			// An earlier import could not read some files that the original has.
-			if s.Partial && !f.Partial {
-				im.result.Partial = append(im.result.Partial, s.ID)
-			}
+		s := known.copyOf(f)
+		if s == nil {
+			known.add(&f.Snapshot)
+			todo = append(todo, f)
 			continue
 		}
+		im.result.Existing++
 
-		s, err := im.snapshot(ctx, f)
-		if err != nil {
-			return fmt.Errorf("snapshot of %s: %w", f.Time.Local().Format(time.DateTime), err)
+		// An earlier import could not read some files that the original has.
+		if s.ID != "" && s.Partial && !f.Partial {
+			im.result.Partial = append(im.result.Partial, s.ID)
 		}
-		known.add(s)
-		im.result.Snapshots = append(im.result.Snapshots, s)
+	}
+
+	for len(todo) > 0 {
+		n, err := im.batch(ctx, todo[:min(len(todo), batchSnapshots)])
+		if err != nil {
+			return fmt.Errorf("snapshots since %s: %w", todo[0].Time.Local().Format(time.DateTime), err)
+		}
+		todo = todo[n:]
 	}
 	return nil
 }
@@ -268,38 +309,100 @@ func (im *importer) hasContent(ctx context.Context, file *tree.Entry) bool {
 	return err == nil && im.to.Store.HasAll(ids) && im.to.Store.HasAll(file.Content)
 }
 
-// snapshot imports the files of f, and publishes the copy.
-func (im *importer) snapshot(ctx context.Context, f *foreignSnapshot) (*snapshot.Snapshot, error) {
-	im.stats = report.Statistics{}
-	im.lost = nil
+// batch imports the first of the given snapshots, and returns how many.
+func (im *importer) batch(ctx context.Context, source []*foreignSnapshot) (int, error) {
+	im.fetched = 0
+	im.stored = report.Statistics{}
 	im.intake = scan.NewIntake(ctx, im.to.Store)
+	copies, err := im.store(im.intake.Context(), source)
+	im.intake.Fail(err)
+	if err := im.intake.Finish(); err != nil {
+		return 0, err
+	}
+	im.result.Uploaded += im.intake.Uploaded()
+	im.shareUpload(copies)
+
+	before := len(im.publisher.Snapshots)
+	err = im.publisher.Publish(ctx, copies...)
+	for _, s := range im.publisher.Snapshots[before:] {
+		im.result.Snapshots = append(im.result.Snapshots, s)
+		im.result.Files += s.Stats.Files
+		im.result.Bytes += s.Stats.Bytes
+		im.result.Read += s.Stats.Read
+	}
+	return len(copies), err
+}
+
+// store stores the files and directories of as many snapshots as make a batch, and returns their unpublished copies.
+func (im *importer) store(ctx context.Context, source []*foreignSnapshot) (copies []*snapshot.Snapshot, err error) {
+	w := newWanted()
+	var tops []foreignEntry
+	for _, f := range source {
+		tops = append(tops, f.top)
+	}
+	im.prefetch(ctx, tops, w)
+
+	n := 0
+	for ; n < len(source) && w.bytes < batchBytes; n++ {
+		if err := im.search(ctx, "", &source[n].top, w); err != nil {
+			return nil, err
+		}
+	}
+
+	if err := im.copyChunks(ctx, w.chunks); err != nil {
+		return nil, err
+	}
+	if err := im.copyFiles(ctx, w.files); err != nil {
+		return nil, err
+	}
+
+	for _, f := range source[:n] {
+		s, err := im.snapshot(ctx, f)
+		if err != nil {
+			return nil, err
+		}
+		copies = append(copies, s)
+	}
+	return copies, nil
+}
+
+// shareUpload divides what a batch has uploaded among its snapshots, in proportion to their new content.
+func (im *importer) shareUpload(copies []*snapshot.Snapshot) {
+	// Each snapshot also has new directories, so none has the weight zero.
+	var total float64
+	for _, s := range copies {
+		total += float64(s.Stats.Read + 1)
+	}
+	for _, s := range copies {
+		share := float64(s.Stats.Read+1) / total
+		s.Stats.Added = int64(share * float64(im.intake.Added()))
+		s.Stats.Uploaded = int64(share * float64(im.intake.Uploaded()))
+		s.Stats.Packs = int64(share * float64(im.intake.Packs()))
+	}
+}
+
+// snapshot stores the directories of f, whose content has been copied, and returns the unpublished copy.
+func (im *importer) snapshot(ctx context.Context, f *foreignSnapshot) (*snapshot.Snapshot, error) {
+	im.lost = nil
 	failures := im.log.Failures()
 
 	top := f.top.Entry
 	if err := top.LimitXattrs(); err != nil {
 		im.log.Failed("/", err)
 	}
-	im.intake.Fail(im.dir(im.intake.Context(), "", &f.top, &top))
-	if err := im.intake.Finish(); err != nil {
+	if err := im.dir(ctx, "", &f.top, &top); err != nil {
 		return nil, err
 	}
-	im.stats.Added = im.intake.Added()
-	im.stats.Uploaded = im.intake.Uploaded()
-	im.stats.Packs = im.intake.Packs()
 
 	s := f.Snapshot
 	s.Root = top
 	s.Stats = im.stats
 	s.Partial = s.Partial || im.log.Failures() > failures
 	s.Exceptions = s.WithLost(im.lost)
-	if err := im.publisher.Publish(ctx, &s); err != nil {
-		return nil, err
-	}
 
-	im.result.Files += im.stats.Files
-	im.result.Bytes += im.stats.Bytes
-	im.result.Read += im.stats.Read
-	im.result.Uploaded += im.stats.Uploaded
+	im.stored.Files += im.stats.Files
+	im.stored.Bytes += im.stats.Bytes
+	im.stats = report.Statistics{}
 	return &s, nil
 }
 
@@ -362,6 +465,16 @@ func (im *importer) reuseDir(known knownDir, e *tree.Entry) {
 	im.stats.Others += known.others
 }
 
+// noteFetched reports the progress of copying n more bytes of content.
+func (im *importer) noteFetched(n int64) {
+	const step = 1 << 20
+	before := im.fetched
+	im.fetched += n
+	if im.fetched/step > before/step {
+		im.reportProgress("")
+	}
+}
+
 func (im *importer) reportProgress(path string) {
 	if im.progress == nil {
 		return
@@ -369,8 +482,8 @@ func (im *importer) reportProgress(path string) {
 	im.progress(report.Progress{
 		Phase:   "import",
 		Started: im.started,
-		Files:   im.result.Files + im.stats.Files,
-		Bytes:   im.result.Bytes + im.stats.Bytes,
+		Files:   im.result.Files + im.stored.Files + im.stats.Files,
+		Bytes:   im.result.Bytes + max(im.fetched, im.stored.Bytes+im.stats.Bytes),
 		Current: path,
 	})
 }
@@ -384,12 +497,14 @@ func (im *importer) readDir(
 		return nil, nil
 	}
 
-	entries, err := im.from.dir(ctx, source)
-	if err == nil || mayBecomeReadable(err) {
-		return entries, err
+	// If the search could not read the directory, its content has not been copied.
+	var entries []foreignEntry
+	err := im.lostDirs[source.key]
+	if err == nil {
+		entries, err = im.from.dir(ctx, source)
 	}
-	if ctx.Err() != nil {
-		return nil, context.Cause(ctx)
+	if stop := stopReason(ctx, err); stop != nil || err == nil {
+		return entries, stop
 	}
 
 	im.log.Failed(path+"/", err)
@@ -398,8 +513,8 @@ func (im *importer) readDir(
 	return nil, nil
 }
 
-// entry imports the content of a file or directory from the source repository. It updates e, the corresponding entry
-// in the new snapshot, to refer to the imported content. Entries of other types are only counted.
+// entry updates e, the copy of a file or directory in the new snapshot, to refer to the imported content. Entries of other types
+// are only counted.
 func (im *importer) entry(ctx context.Context, path string, source *foreignEntry, e *tree.Entry) error {
 	switch e.Type {
 	case tree.Dir:
@@ -413,39 +528,26 @@ func (im *importer) entry(ctx context.Context, path string, source *foreignEntry
 	return ctx.Err()
 }
 
-// file imports the content of a file from the source repository, and stores the new chunk IDs in e, the copy of the
-// file's entry. If the file is unreadable, e is marked as missing.
+// file stores the chunk IDs of a file's imported content in e, the copy of its entry. If the original was unreadable, e is marked
+// as missing.
 func (im *importer) file(ctx context.Context, path string, source *foreignEntry, e *tree.Entry) error {
 	if e.Flags&tree.Missing != 0 {
 		return nil
 	}
-	if known, ok := im.files[source.key]; ok {
-		e.Content = known.ids
-		e.Flags |= known.flags
-		im.stats.Unchanged++
-		return ctx.Err()
-	}
 
-	src := &trackingReader{r: im.from.open(ctx, source)}
-	im.stats.New++
-	err := im.intake.File(e, src)
-	im.stats.Read += src.n
-	switch {
-	case err == nil:
-		im.files[source.key] = contentOf(e)
-		return nil
-	case ctx.Err() != nil:
-		return context.Cause(ctx)
-	case mayBecomeReadable(src.err):
-		return src.err
-	case src.err == nil && !errors.Is(err, io.ErrUnexpectedEOF):
-		// The data was read, but could not be stored.
+	c := im.importedContent(ctx, source)
+	if err := stopReason(ctx, c.err); err != nil {
 		return err
 	}
+	if c.err == nil {
+		e.Content = c.ids
+		e.Flags |= c.flags
+		im.count(source.key, c)
+		return nil
+	}
 
-	im.log.Failed(path, err)
-
-	// The original is unreadable or too short. The copy keeps only the metadata of the file.
+	// The copy keeps only the metadata of the file.
+	im.log.Failed(path, c.err)
 	im.stats.Bytes -= e.Size
 	im.lost = append(im.lost, path)
 	e.Flags |= tree.Missing
@@ -455,24 +557,26 @@ func (im *importer) file(ctx context.Context, path string, source *foreignEntry,
 	return nil
 }
 
-// mayBecomeReadable reports whether a read failed for a reason other than damage. An import stops at such an error,
-// because a later run would not replace a copy that lacks the file.
-func mayBecomeReadable(err error) bool {
-	return errors.Is(err, report.ErrVersion) || errors.Is(err, upstream.ErrUnavailable)
-}
-
-// trackingReader remembers read errors, so that the caller can distinguish them from write errors.
-type trackingReader struct {
-	r   io.Reader
-	n   int64
-	err error
-}
-
-func (r *trackingReader) Read(p []byte) (int, error) {
-	n, err := r.r.Read(p)
-	r.n += int64(n)
-	if err != nil && err != io.EOF {
-		r.err = err
+// count adds a file to the statistics. Only the first file with some content counts as new.
+func (im *importer) count(key string, c content) {
+	if !c.fresh {
+		im.stats.Unchanged++
+		return
 	}
-	return n, err
+	im.stats.New++
+	im.stats.Read += c.read
+	c.fresh = false
+	im.files[key] = c
+}
+
+// stopReason returns the error that ends the import after a read with the result err, or nil if it can continue. Only damage lets
+// it continue, because a later run would not replace a copy that lacks the file.
+func stopReason(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	if errors.Is(err, report.ErrVersion) || errors.Is(err, upstream.ErrUnavailable) {
+		return err
+	}
+	return nil
 }

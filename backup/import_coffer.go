@@ -1,16 +1,18 @@
 package backup
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
 	"fmt"
-	"io"
 
 	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/pack"
 	"coffer/backup/internal/store"
+	"coffer/backup/internal/table"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/backup/tree"
@@ -26,7 +28,7 @@ func Import(
 		return ImportReport{}, fmt.Errorf("copying: %w", err)
 	}
 
-	source := fromRepo{chunkStore: from.Store}
+	source := &fromRepo{chunkStore: from.Store, numbers: make(map[pack.Name]int)}
 	var all []*foreignSnapshot
 	var newer error
 	for _, s := range originals {
@@ -45,11 +47,17 @@ func Import(
 }
 
 // fromRepo implements foreign for a coffer repository.
-type fromRepo struct{ chunkStore *store.Store }
+type fromRepo struct {
+	chunkStore *store.Store
 
-// entry prepares an entry of the source repository for import. It clears the chunk IDs, because the content will be
+	// These are the packs that pieces refer to. The Store's own numbers change when it renews its table.
+	packs   []table.Info
+	numbers map[pack.Name]int
+}
+
+// entry prepares an entry of the source repository for import. It clears the chunk IDs, because the content may be
 // rechunked, and keeps a pointer to the original entry so that the content can still be read.
-func (f fromRepo) entry(e *tree.Entry) foreignEntry {
+func (f *fromRepo) entry(e *tree.Entry) foreignEntry {
 	out := foreignEntry{Entry: *e, from: e}
 	out.Content = nil
 	out.Subtree = chunk.ID{}
@@ -81,7 +89,7 @@ func contentKey(e *tree.Entry) string {
 	return hex.EncodeToString(hash.Sum(nil))
 }
 
-func (f fromRepo) dir(ctx context.Context, e *foreignEntry) ([]foreignEntry, error) {
+func (f *fromRepo) dir(ctx context.Context, e *foreignEntry) ([]foreignEntry, error) {
 	entries, err := f.chunkStore.Dir(ctx, e.from.(*tree.Entry).Subtree)
 	if err != nil {
 		return nil, err
@@ -93,37 +101,72 @@ func (f fromRepo) dir(ctx context.Context, e *foreignEntry) ([]foreignEntry, err
 	return out, nil
 }
 
-func (f fromRepo) open(ctx context.Context, e *foreignEntry) io.Reader {
+func (f *fromRepo) prefetch(ctx context.Context, dirs []*foreignEntry) {
+	var nodes []chunk.ID
+	for _, e := range dirs {
+		nodes = append(nodes, e.from.(*tree.Entry).Subtree)
+	}
+	f.chunkStore.Prefetch(ctx, nodes)
+}
+
+func (f *fromRepo) hasChunksOf(to *store.Store) bool { return f.chunkStore.SameChunks(to) }
+
+func (f *fromRepo) pieces(ctx context.Context, e *foreignEntry) ([]piece, error) {
 	spans, err := f.chunkStore.Spans(ctx, e.from.(*tree.Entry))
-	return &dataReader{ctx: ctx, chunkStore: f.chunkStore, spans: spans, err: err}
+	if err != nil {
+		return nil, err
+	}
+
+	pieces := make([]piece, 0, len(spans))
+	for _, span := range spans {
+		if span.Hole {
+			continue
+		}
+		p, err := f.locate(ctx, span.ID)
+		if err != nil {
+			return nil, err
+		}
+		pieces = append(pieces, p)
+	}
+	return pieces, nil
 }
 
-// dataReader reads the data of a file, without its holes.
-type dataReader struct {
-	ctx        context.Context
-	chunkStore *store.Store
-	spans      []store.Span
-	next       int // in spans
-	rest       []byte
-	err        error
+func (f *fromRepo) locate(ctx context.Context, id chunk.ID) (piece, error) {
+	at, err := f.chunkStore.Locate(ctx, id)
+	if err != nil {
+		return piece{}, err
+	}
+
+	number, known := f.numbers[at.Name]
+	if !known {
+		info, err := f.chunkStore.Pack(at.Name)
+		if err != nil {
+			return piece{}, err
+		}
+		number = len(f.packs)
+		f.numbers[at.Name] = number
+		f.packs = append(f.packs, info)
+	}
+
+	segment := f.packs[number].Segments[at.Segment]
+	request := store.ChunkRequest{ID: id, Segment: uint32(at.Segment), Off: at.Off, Len: at.Len}
+	return piece{ChunkRequest: request, pack: number, start: segment.Off, end: segment.Off + segment.Stored}, nil
 }
 
-func (d *dataReader) Read(p []byte) (int, error) {
-	for len(d.rest) == 0 && d.err == nil {
-		if d.next == len(d.spans) {
-			return 0, io.EOF
-		}
+func (f *fromRepo) read(ctx context.Context, pieces []piece) []fetched {
+	requests := make([]store.ChunkRequest, len(pieces))
+	for i, p := range pieces {
+		requests[i] = p.ChunkRequest
+	}
 
-		d.chunkStore.PrefetchSpans(d.ctx, d.spans, d.next)
-		if span := d.spans[d.next]; !span.Hole {
-			d.rest, d.err = d.chunkStore.Chunk(d.ctx, span.ID, true)
-		}
-		d.next++
+	results := make([]fetched, 0, len(pieces))
+	var reader store.SegmentReader
+	err := reader.ReadPack(ctx, f.chunkStore, f.packs[pieces[0].pack], requests, func(_ int, data []byte, err error) error {
+		results = append(results, fetched{bytes.Clone(data), err})
+		return nil
+	})
+	for len(results) < len(pieces) {
+		results = append(results, fetched{err: err})
 	}
-	if d.err != nil {
-		return 0, d.err
-	}
-	n := copy(p, d.rest)
-	d.rest = d.rest[n:]
-	return n, nil
+	return results
 }

@@ -5,15 +5,20 @@ package backup_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"coffer/backup"
 	"coffer/backup/backuptest"
 	"coffer/backup/internal/store"
+	"coffer/backup/restore"
 	"coffer/backup/snapshot"
 	"coffer/seal"
 	"coffer/upstream"
@@ -153,4 +158,160 @@ func TestImportIgnoresForgedOrigin(t *testing.T) {
 	if rep, err := importInto(to, f, s, &otherTime); err != nil || len(rep.Snapshots) != 2 {
 		t.Errorf("%d snapshots were copied, want 2: %v", len(rep.Snapshots), err)
 	}
+}
+
+// withEitherKey runs a test with a source and a destination that have the same key, and so the same chunks, and with others.
+func withEitherKey(t *testing.T, test func(t *testing.T, from, to *backuptest.Fixture)) {
+	key := seal.NewKey()
+	for name, other := range map[string]seal.Key{"same key": key, "other key": seal.NewKey()} {
+		t.Run(name, func(t *testing.T) {
+			from := backuptest.NewFixture(t).SecondTarget(key)
+			test(t, from, from.SecondTarget(other))
+		})
+	}
+}
+
+// In the order of their names, the files come from each pack in turn.
+func TestImportReadsEachPackOnce(t *testing.T) {
+	withEitherKey(t, func(t *testing.T, from, to *backuptest.Fixture) {
+		var last *snapshot.Snapshot
+		for i := range 12 {
+			for n := range 30 {
+				from.Write(fmt.Sprintf("%02d-%d", n, i), backuptest.Random(uint64(100*i+n), 900))
+			}
+			last, _ = from.Backup()
+		}
+
+		meter := from.Meter()
+		_, err := importInto(to, from, last)
+		must(t, err)
+
+		// The directory may need requests of its own.
+		packs := int64(from.Count(backuptest.PackDir))
+		if gets := meter.PackGets.Load(); gets > packs+4 {
+			t.Errorf("%d requests for %d packs", gets, packs)
+		}
+		restored, _ := to.Restore()
+		backuptest.WantSame(t, restored, from.Src)
+	})
+}
+
+func TestCopyReadsSharedChunksOnce(t *testing.T) {
+	key := seal.NewKey()
+	from := backuptest.NewFixture(t).SecondTarget(key)
+	data := backuptest.Random(1, 1<<20)
+	var all []*snapshot.Snapshot
+	for i := range 8 {
+		data[i<<16]++
+		from.Write("disk image", data)
+		s, _ := from.Backup()
+		all = append(all, s)
+	}
+
+	to := from.SecondTarget(key)
+	meter := from.Meter()
+	_, err := importInto(to, from, all...)
+	if read := meter.PackBytes.Load(); err != nil || read > 2*from.PackBytes() {
+		t.Errorf("read %d bytes of %d: %v", read, from.PackBytes(), err)
+	}
+	restored, _ := to.Restore()
+	backuptest.WantSame(t, restored, from.Src)
+}
+
+func TestImportPublishesSnapshotsTogether(t *testing.T) {
+	withEitherKey(t, func(t *testing.T, from, to *backuptest.Fixture) {
+		var all []*snapshot.Snapshot
+		for i := range 20 {
+			from.Write(fmt.Sprint(i), backuptest.Random(uint64(i), 100))
+			s, _ := from.Backup()
+			all = append(all, s)
+		}
+
+		meter := to.Meter()
+		rep, err := importInto(to, from, all...)
+		if err != nil || len(rep.Snapshots) != len(all) || rep.Read != 20*100 {
+			t.Fatalf("%+v, %v", rep, err)
+		}
+		packs, indexes, lists := to.Count(backuptest.PackDir), to.Count(backuptest.IndexDir), meter.Lists.Load()
+		if packs > 2 || indexes > 1 || lists > 8 {
+			t.Errorf("%d packs, %d index objects and %d listings", packs, indexes, lists)
+		}
+		for i, s := range rep.Snapshots {
+			if s.Stats.Files != int64(i+1) || s.Stats.New != 1 || !s.Time.Equal(all[i].Time) {
+				t.Errorf("copy %d is from %s, with %+v", i, s.Time, s.Stats)
+			}
+		}
+	})
+}
+
+// A file that fails halfway must not shift the data of those that are read after it.
+func TestImportSkipsOnlyDamagedFile(t *testing.T) {
+	withEitherKey(t, func(t *testing.T, from, to *backuptest.Fixture) {
+		from.Write("damaged", backuptest.Random(1, 200<<10))
+		from.Backup()
+		lost := from.Objects()
+		from.WriteFiles()
+		s, _ := from.Backup()
+		for name, b := range lost {
+			if strings.HasPrefix(name, backuptest.PackDir) && len(b) > 40<<10 {
+				must(t, from.Backend.Delete(t.Context(), name))
+			}
+		}
+
+		rep, err := importInto(to, from, s)
+		if err != nil || len(rep.Failed) != 1 || rep.Failed[0].Path != "/damaged" || !rep.Snapshots[0].Partial {
+			t.Fatalf("%+v, %v", rep, err)
+		}
+		must(t, os.Remove(filepath.Join(from.Src, "damaged")))
+		restored, _ := to.Restore(func(o *restore.Options) { o.Exclude = []string{"damaged"} })
+		for _, dir := range []string{restored, from.Src} {
+			must(t, os.Chtimes(dir, s.Time, s.Time))
+		}
+		backuptest.WantSame(t, restored, from.Src)
+	})
+}
+
+// Each snapshot of a batch is confirmed, so none stays without its data or gets lost.
+func TestImportConfirmsEachSnapshot(t *testing.T) {
+	for _, lost := range []string{backuptest.PackDir, backuptest.SnapshotDir} {
+		from := backuptest.NewFixture(t)
+		var all []*snapshot.Snapshot
+		for i := range 3 {
+			from.Write("letter", []byte(fmt.Sprint("version ", i)))
+			s, _ := from.Backup()
+			all = append(all, s)
+		}
+
+		to := from.SecondTarget(seal.NewKey())
+		to.Config.Backend = &losesOnce{Backend: to.Backend, prefix: lost}
+		to.Reopen()
+		rep, err := importInto(to, from, all...)
+
+		want := len(all)
+		if lost == backuptest.PackDir {
+			want = 0
+		}
+		listed, listErr := to.Repo.Snapshots(t.Context())
+		if (err == nil) != (want > 0) || len(rep.Snapshots) != want || len(listed) != want || listErr != nil {
+			t.Errorf("without %s: %d reported and %d listed, want %d: %v, %v", lost, len(rep.Snapshots), len(listed), want, err, listErr)
+		}
+	}
+}
+
+// losesOnce is a backend that deletes all objects with a prefix just before the first confirmation.
+type losesOnce struct {
+	upstream.Backend
+	prefix string
+	once   sync.Once
+}
+
+func (b *losesOnce) Head(ctx context.Context, name string) (upstream.Info, error) {
+	var err error
+	b.once.Do(func() {
+		err = b.List(ctx, b.prefix, "", func(i upstream.Info) error { return b.Delete(ctx, i.Name) })
+	})
+	if err != nil {
+		return upstream.Info{}, err
+	}
+	return b.Backend.Head(ctx, name)
 }

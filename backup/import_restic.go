@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/sha256"
@@ -14,6 +13,8 @@ import (
 	"strings"
 	"time"
 
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/store"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/backup/tree"
@@ -78,12 +79,20 @@ func (f *fromRestic) snapshots(ctx context.Context, source func(string) string) 
 	if err != nil {
 		return nil, err
 	}
-	for _, x := range all {
-		some, err := f.split(ctx, x, source)
-		if err != nil {
-			return nil, fmt.Errorf("snapshot %.8s: %w", x.ID, err)
+	for batch := range slices.Chunk(all, store.Fetchers) {
+		var roots []restic.ID
+		for _, x := range batch {
+			roots = append(roots, x.Tree)
 		}
-		out = append(out, some...)
+		f.repo.Prefetch(ctx, roots)
+
+		for _, x := range batch {
+			some, err := f.split(ctx, x, source)
+			if err != nil {
+				return nil, fmt.Errorf("snapshot %.8s: %w", x.ID, err)
+			}
+			out = append(out, some...)
+		}
 	}
 	return out, nil
 }
@@ -340,29 +349,40 @@ func timeOf(t time.Time) tree.Time {
 	return tree.Time{Sec: t.Unix(), Nsec: uint32(t.Nanosecond())}
 }
 
-func (f *fromRestic) open(ctx context.Context, e *foreignEntry) io.Reader {
-	return &resticReader{ctx: ctx, repo: f.repo, ids: e.from.([]restic.ID)}
-}
-
-// resticReader reads a file's blobs in order.
-type resticReader struct {
-	ctx  context.Context
-	repo *restic.Repo
-	ids  []restic.ID
-	rest bytes.Reader
-}
-
-func (r *resticReader) Read(p []byte) (int, error) {
-	for r.rest.Len() == 0 {
-		if len(r.ids) == 0 {
-			return 0, io.EOF
-		}
-		b, err := r.repo.Blob(r.ctx, r.ids[0])
-		if err != nil {
-			return 0, err
-		}
-		r.rest.Reset(b)
-		r.ids = r.ids[1:]
+func (f *fromRestic) prefetch(ctx context.Context, dirs []*foreignEntry) {
+	var trees []restic.ID
+	for _, e := range dirs {
+		trees = append(trees, e.from.(resticDir).id)
 	}
-	return r.rest.Read(p)
+	f.repo.Prefetch(ctx, trees)
+}
+
+func (f *fromRestic) hasChunksOf(*store.Store) bool { return false }
+
+func (f *fromRestic) pieces(_ context.Context, e *foreignEntry) ([]piece, error) {
+	ids := e.from.([]restic.ID)
+	pieces := make([]piece, len(ids))
+	for i, id := range ids {
+		at, err := f.repo.Locate(id)
+		if err != nil {
+			return nil, err
+		}
+		size, _ := f.repo.Size(id)
+		request := store.ChunkRequest{ID: chunk.ID(id), Len: uint32(size)}
+		pieces[i] = piece{ChunkRequest: request, pack: at.Pack, start: at.Start, end: at.End}
+	}
+	return pieces, nil
+}
+
+func (f *fromRestic) read(ctx context.Context, pieces []piece) []fetched {
+	ids := make([]restic.ID, len(pieces))
+	for i, p := range pieces {
+		ids[i] = restic.ID(p.ID)
+	}
+
+	results := make([]fetched, 0, len(pieces))
+	for data, err := range f.repo.Blobs(ctx, ids) {
+		results = append(results, fetched{data, err})
+	}
+	return results
 }

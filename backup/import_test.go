@@ -3,13 +3,16 @@
 package backup_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"coffer/backup"
@@ -194,4 +197,42 @@ func TestImportResticDamaged(t *testing.T) {
 	if err != nil || tried < 10 {
 		t.Errorf("%d tried, %v", tried, err)
 	}
+}
+
+// In the order of their names, the files come from each pack in turn.
+func TestImportResticReadsEachPackOnce(t *testing.T) {
+	const backups = 10
+	f := backuptest.NewFixture(t)
+	repo := filepath.Join(t.TempDir(), "restic")
+	runRestic(t, nil, "-r", repo, "init")
+	for i := range backups {
+		for n := range 10 {
+			f.Write(fmt.Sprintf("%d-%d", n, i), backuptest.Random(uint64(100*i+n), 900))
+		}
+		runRestic(t, nil, "-r", repo, "backup", f.Src)
+	}
+	runRestic(t, nil, "-r", repo, "forget", "--keep-last", "1")
+
+	files, err := restic.Folder(repo)
+	must(t, err)
+	counted := &countedPacks{Files: files}
+	_, err = importRestic(f, counted, "secret")
+	if gets := counted.gets.Load(); err != nil || gets != backups+1 {
+		t.Errorf("%d requests for %d packs of files and one of directories: %v", gets, backups, err)
+	}
+	out, _ := f.Restore()
+	backuptest.WantSame(t, out, f.Src)
+}
+
+// countedPacks counts the requests for packs of a restic repository.
+type countedPacks struct {
+	restic.Files
+	gets atomic.Int64
+}
+
+func (c *countedPacks) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, error) {
+	if strings.HasPrefix(name, "data/") {
+		c.gets.Add(1)
+	}
+	return c.Files.Get(ctx, name, off, n)
 }

@@ -93,3 +93,36 @@ func (p *OnPut) Put(ctx context.Context, name string, body io.Reader, size int64
 	}
 	return p.Backend.Put(ctx, name, body, size, o)
 }
+
+// Meter is a Backend that counts reading requests.
+type Meter struct {
+	upstream.Backend
+	Lists     atomic.Int64
+	PackGets  atomic.Int64
+	PackBytes atomic.Int64 // that the gets of packs have asked for
+}
+
+func (m *Meter) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+	m.Lists.Add(1)
+	return m.Backend.List(ctx, prefix, after, fn)
+}
+
+func (m *Meter) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+	body, info, err := m.Backend.Get(ctx, name, off, n)
+	if strings.HasPrefix(name, PackDir) {
+		if n < 0 {
+			n = info.Size
+		}
+		m.PackGets.Add(1)
+		m.PackBytes.Add(min(n, info.Size-max(off, 0)))
+	}
+	return body, info, err
+}
+
+// Meter reopens the repository, and returns a Meter of its requests from now on.
+func (f *Fixture) Meter() *Meter {
+	m := &Meter{Backend: f.Backend}
+	f.Config.Backend = m
+	f.Reopen()
+	return m
+}

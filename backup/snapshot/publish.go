@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+	"golang.org/x/sync/errgroup"
 
 	"coffer/backup/internal/chunk"
 	"coffer/backup/internal/pack"
@@ -163,21 +164,58 @@ func (p *Publisher) Save(ctx context.Context, s *Snapshot) error {
 
 // IsSaved reports whether s still exists with all its data. If an error prevents the check, it returns false.
 func (p *Publisher) IsSaved(ctx context.Context, s *Snapshot) bool {
-	intact, _, err := p.confirm(ctx, s)
-	return err == nil && intact
+	exists, err := p.confirm(ctx, s)
+	if err != nil || !exists[0] {
+		return false
+	}
+	missing, err := p.missingChunks(ctx, s)
+	return err == nil && len(missing) == 0
 }
 
-// Publish writes the snapshot s and then verifies that all its chunks are in packs that are not marked for deletion.
+// Publish writes the snapshots and then verifies that all their chunks are in packs that are not marked for deletion.
 // After that, a concurrent prune cannot destroy the data: a pack is marked by one prune and deleted only by a later
-// prune, which will see s and rescue its chunks. FORMAT.md has the proof.
+// prune, which will see the snapshots and rescue their chunks. FORMAT.md has the proof. Those that have been verified are appended
+// to p.Snapshots, even if others fail.
 //
-// If a prune has taken data that cannot be stored again, Publish fails. It then deletes s, unless s was stored before
-// or a newer version of coffer may be able to read the data.
-func (p *Publisher) Publish(ctx context.Context, s *Snapshot) (err error) {
-	if s.Name == (pack.Name{}) {
-		defer func() { p.withdraw(ctx, s, err) }()
+// If a prune has taken data that cannot be stored again, Publish fails. It then deletes each snapshot that needs the data, unless
+// it was stored before or a newer version of coffer may be able to read the data.
+func (p *Publisher) Publish(ctx context.Context, all ...*Snapshot) error {
+	isNew := make(map[*Snapshot]bool)
+	for _, s := range all {
+		isNew[s] = s.Name == (pack.Name{})
+		p.setMachine(s)
 	}
 
+	// If a snapshot or its data is gone, store the missing chunks again, and write another version of the snapshot.
+	var lost error
+	for range MaxPublishAttempts {
+		if err := p.Write(ctx, all...); err != nil {
+			return errors.Join(lost, err)
+		}
+		exists, err := p.confirm(ctx, all...)
+		if errors.Is(err, ErrBadTombstone) {
+			err = fmt.Errorf("%w: %w", ErrUnconfirmed, err)
+		}
+		if err != nil {
+			return errors.Join(lost, err)
+		}
+
+		saved, again, err := p.sortOut(ctx, all, exists, isNew)
+		lost = cmp.Or(lost, err)
+		if len(saved) > 0 {
+			p.manager.noteListing(saved, nil, p.manager.Store.Removed)
+			p.Snapshots = append(p.Snapshots, saved...)
+		}
+		if len(again) == 0 {
+			return lost
+		}
+		all = again
+	}
+	return errors.Join(lost, errors.New("the storage keeps losing newly written snapshots"))
+}
+
+// setMachine makes s a snapshot of this machine, unless it has a machine ID.
+func (p *Publisher) setMachine(s *Snapshot) {
 	// A forged snapshot may have a zero machine ID. When it is copied or rewritten, it must not receive this
 	// machine's ID.
 	var none pack.Name
@@ -188,32 +226,44 @@ func (p *Publisher) Publish(ctx context.Context, s *Snapshot) (err error) {
 		s.predecessors = p.predecessors
 		s.Unrecorded = p.unrecorded
 	}
+}
 
-	// If the snapshot or its data is gone, store the missing chunks again, and write another version of the snapshot.
-	for range MaxPublishAttempts {
-		if err := p.Write(ctx, s); err != nil {
-			return err
-		}
-
-		intact, missing, err := p.confirm(ctx, s)
-		if errors.Is(err, ErrBadTombstone) {
-			return fmt.Errorf("%w: %w", ErrUnconfirmed, err)
-		}
-		if err != nil {
-			return err
-		}
-		if intact {
-			p.manager.noteListing([]*Snapshot{s}, nil, p.manager.Store.Removed)
-			p.Snapshots = append(p.Snapshots, s)
-			return nil
-		}
-
-		if err := p.manager.storeAgain(ctx, missing); err != nil {
-			return err
-		}
-		s.olderVersions = append(s.olderVersions, s.Name)
+// sortOut divides written snapshots into those that are saved and those that must be written again, whose missing chunks it
+// stores. It returns the first error of the remaining ones, and withdraws them if they are new. This is step 5 of "Publishing a
+// snapshot" in FORMAT.md, and exists is the result of step 4.
+func (p *Publisher) sortOut(
+	ctx context.Context, all []*Snapshot, exists []bool, isNew map[*Snapshot]bool,
+) (saved, again []*Snapshot, failed error) {
+	// Judge all snapshots before repairing any, because the packs of a repair are not confirmed yet.
+	missing := make([]ChunkSet, len(all))
+	errs := make([]error, len(all))
+	for i, s := range all {
+		missing[i], errs[i] = p.missingChunks(ctx, s)
 	}
-	return errors.New("the storage keeps losing newly written snapshots")
+
+	for i, s := range all {
+		err := errs[i]
+		if err == nil && exists[i] && len(missing[i]) == 0 {
+			saved = append(saved, s)
+			continue
+		}
+
+		if err == nil {
+			maps.DeleteFunc(missing[i], func(id chunk.ID, _ bool) bool { return p.manager.Store.Has(id, nil) })
+			err = p.manager.storeAgain(ctx, missing[i])
+		}
+		if err == nil {
+			s.olderVersions = append(s.olderVersions, s.Name)
+			again = append(again, s)
+			continue
+		}
+
+		if isNew[s] {
+			p.withdraw(ctx, s, err)
+		}
+		failed = cmp.Or(failed, err)
+	}
+	return saved, again, failed
 }
 
 // withdraw deletes the new snapshot s if the failure to publish it has left some of its data lost or marked for deletion,
@@ -240,47 +290,77 @@ func (p *Publisher) withdraw(ctx context.Context, s *Snapshot, failure error) {
 	}
 }
 
-// Write uploads the snapshot s under a new ID, which it sets in s. If s was stored before, Write increments
-// s.Generation so that the new object supersedes the old one.
-func (p *Publisher) Write(ctx context.Context, s *Snapshot) error {
-	if err := s.CheckWritable(); err != nil {
-		return err
+// Write uploads each snapshot under a new ID, which it sets in the snapshot. If one was stored before, Write increments its
+// Generation so that the new object supersedes the old one.
+func (p *Publisher) Write(ctx context.Context, all ...*Snapshot) (err error) {
+	m := p.manager
+	sealed := make([][]byte, len(all))
+	for i, s := range all {
+		if sealed[i], err = p.seal(s); err != nil {
+			return err
+		}
 	}
 
-	m := p.manager
+	// Record the snapshots first, because even a failed request may store one.
+	_ = m.update(func(state *machineState) {
+		for _, s := range all {
+			v := s.fingerprint()
+			if !p.skipRecord && !slices.Contains(state.Written, v) {
+				state.Written = append(state.Written, v)
+			}
+		}
+	})
+
+	return forEach(ctx, all, func(ctx context.Context, i int, s *Snapshot) error {
+		if err := m.Store.PutSealed(ctx, store.SnapshotDir+s.ID, sealed[i]); err != nil {
+			return err
+		}
+		m.Store.PutCached("snapshots", s.Name, sealed[i])
+		return nil
+	})
+}
+
+// forEach makes a request for each snapshot concurrently, and stops at the first error.
+func forEach(ctx context.Context, all []*Snapshot, request func(context.Context, int, *Snapshot) error) error {
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(store.Fetchers)
+	for i, s := range all {
+		g.Go(func() error {
+			if err := context.Cause(ctx); err != nil {
+				return err
+			}
+			return request(ctx, i, s)
+		})
+	}
+	return g.Wait()
+}
+
+// seal gives s a new ID, and returns its encrypted object.
+func (p *Publisher) seal(s *Snapshot) ([]byte, error) {
+	if err := s.CheckWritable(); err != nil {
+		return nil, err
+	}
+
 	if s.Name != (pack.Name{}) {
 		s.Generation++
 	}
 	payload, err := p.encode(s)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	decoded, err := decodeSnapshot(s.Name, payload)
 	if err != nil {
-		return fmt.Errorf("writing a snapshot that a reader would refuse: %v", err)
+		return nil, fmt.Errorf("writing a snapshot that a reader would refuse: %v", err)
 	}
 	s.vouchers = decoded.vouchers
 
-	name, sealed := m.Store.SealDoc(store.SnapshotDir, payload)
+	name, sealed := p.manager.Store.SealDoc(store.SnapshotDir, payload)
 	s.Name = name
 	s.ID = name.String()
 	if s.Generation == 0 {
 		s.First = name
 	}
-
-	// Record the snapshot first, because even a failed request may store it.
-	_ = m.update(func(state *machineState) {
-		v := s.fingerprint()
-		if !p.skipRecord && !slices.Contains(state.Written, v) {
-			state.Written = append(state.Written, v)
-		}
-	})
-
-	if err := m.Store.PutSealed(ctx, store.SnapshotDir+s.ID, sealed); err != nil {
-		return err
-	}
-	m.Store.PutCached("snapshots", name, sealed)
-	return nil
+	return sealed, nil
 }
 
 // encode serializes s. To a trusted snapshot from a stolen machine, it adds a MAC ([voucher]) that distinguishes the
@@ -293,32 +373,31 @@ func (p *Publisher) encode(s *Snapshot) ([]byte, error) {
 	return withVoucher(payload, voucherMAC(p.machineID, payload))
 }
 
-// confirm reports whether s exists, has no tombstone and has all its chunks in valid packs. It also returns any
-// missing chunks. These are steps 4 and 5 of "Publishing a snapshot" in FORMAT.md.
-func (p *Publisher) confirm(ctx context.Context, s *Snapshot) (intact bool, missing ChunkSet, err error) {
+// confirm brings the states of all packs up to date, and reports for each snapshot whether it exists and has no tombstone. This is
+// step 4 of "Publishing a snapshot" in FORMAT.md.
+func (p *Publisher) confirm(ctx context.Context, all ...*Snapshot) (exists []bool, err error) {
 	m := p.manager
 	if _, err := m.ReadTombstones(ctx); err != nil {
-		return false, nil, err
+		return nil, err
 	}
 	if err := m.Store.Refresh(ctx); err != nil {
-		return false, nil, err
+		return nil, err
 	}
 	if err := m.Store.Confirm(ctx); err != nil {
-		return false, nil, err
+		return nil, err
 	}
 
-	_, err = m.Store.Backend().Head(ctx, store.SnapshotDir+s.ID)
-	gone := errors.Is(err, upstream.ErrNotExist) || errors.Is(err, upstream.ErrDamaged)
-	if err != nil && !gone {
-		return false, nil, fmt.Errorf("confirming the snapshot: %w", err)
-	}
-
-	missing, err = p.missingChunks(ctx, s)
-	if err != nil {
-		return false, nil, err
-	}
-	intact = len(missing) == 0 && !gone && !m.Store.Removed(s.Name)
-	return intact, missing, nil
+	exists = make([]bool, len(all))
+	err = forEach(ctx, all, func(ctx context.Context, i int, s *Snapshot) error {
+		_, err := m.Store.Backend().Head(ctx, store.SnapshotDir+s.ID)
+		gone := errors.Is(err, upstream.ErrNotExist) || errors.Is(err, upstream.ErrDamaged)
+		if err != nil && !gone {
+			return fmt.Errorf("confirming the snapshot: %w", err)
+		}
+		exists[i] = !gone && !m.Store.Removed(s.Name)
+		return nil
+	})
+	return exists, err
 }
 
 // missingChunks returns the chunks that s needs but the repository lacks. To save time, it skips the search if no pack

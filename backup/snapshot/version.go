@@ -96,7 +96,7 @@ func (p *Publisher) ReplaceAll(ctx context.Context, all []Replacement) (int, err
 	// still notices any pack that has been lost since.
 	publish := p.Rewrite
 	if missing, err := m.MissingChunks(ctx, m.Store.NodeData, copies...); err == nil && len(missing) == 0 {
-		publish = p.Publish
+		publish = func(ctx context.Context, s *Snapshot) error { return p.Publish(ctx, s) }
 	}
 
 	var failed error

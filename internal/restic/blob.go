@@ -5,10 +5,9 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
-	"slices"
+	"iter"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 )
 
@@ -47,7 +46,7 @@ func (n *Node) DeviceNumbers() (major, minor uint32) {
 
 // Tree reads a directory.
 func (r *Repo) Tree(ctx context.Context, id ID) ([]Node, error) {
-	b, err := r.Blob(ctx, id)
+	b, err := r.treeBlob(ctx, id)
 	if err != nil {
 		return nil, err
 	}
@@ -86,23 +85,66 @@ func (r *Repo) Size(id ID) (int64, bool) {
 	return int64(p.length) - overhead, ok
 }
 
-// Blob reads and verifies a blob.
-func (r *Repo) Blob(ctx context.Context, id ID) ([]byte, error) {
+// Location says where a blob is stored.
+type Location struct {
+	Pack       int    // identifies the pack within a [Repo]
+	Start, End uint32 // the blob's bytes in the pack
+}
+
+// Locate finds a blob in the index.
+func (r *Repo) Locate(id ID) (Location, error) {
 	p, ok := r.blobs[id]
 	if !ok {
-		return nil, fmt.Errorf("blob %s: not in any index: %w", id, ErrCorrupt)
+		return Location{}, fmt.Errorf("blob %s: not in any index: %w", id, ErrCorrupt)
+	}
+	return Location{Pack: int(p.pack), Start: p.offset, End: p.offset + p.length}, nil
+}
+
+// Blobs reads blobs with one request, and yields the verified data or the error for each. [Repo.Locate] must have found them all in
+// the same pack, and they must be sorted by their position in it.
+func (r *Repo) Blobs(ctx context.Context, ids []ID) iter.Seq2[[]byte, error] {
+	return func(yield func([]byte, error) bool) {
+		first := r.blobs[ids[0]]
+		var end uint32
+		for _, id := range ids {
+			end = max(end, r.blobs[id].offset+r.blobs[id].length)
+		}
+
+		stored, readErr := r.readPack(ctx, first.pack, first.offset, end-first.offset)
+		for _, id := range ids {
+			var b []byte
+			err := readErr
+			if err == nil {
+				b, err = r.blobIn(stored, first.offset, id)
+			}
+			if !yield(b, err) {
+				return
+			}
+		}
+	}
+}
+
+func (r *Repo) packName(number int32) string {
+	id := r.packs[number].String()
+	return "data/" + id[:2] + "/" + id
+}
+
+// readPack returns n bytes of a pack, or fewer near its end.
+func (r *Repo) readPack(ctx context.Context, number int32, off, n uint32) ([]byte, error) {
+	return r.read(ctx, r.packName(number), int64(off), int64(n), int64(n))
+}
+
+// blobIn extracts a blob from stored, which are the bytes of its pack from the offset off.
+func (r *Repo) blobIn(stored []byte, off uint32, id ID) ([]byte, error) {
+	p := r.blobs[id]
+	start := int(p.offset - off)
+	if start+int(p.length) > len(stored) {
+		return nil, fmt.Errorf("reading %s: it ends at %d: %w", r.packName(p.pack), int(off)+len(stored), ErrCorrupt)
 	}
 
-	pack := r.packs[p.pack].String()
-	name := "data/" + pack[:2] + "/" + pack
-	sealed, err := r.readAhead.read(ctx, r, name, p)
+	b, err := r.openBlob(stored[start:][:p.length], id, p)
 	if err != nil {
-		return nil, err
-	}
-
-	b, err := r.openBlob(sealed, id, p)
-	if err != nil {
-		return nil, fmt.Errorf("reading %s: blob %s: %w: %w", name, id, ErrCorrupt, err)
+		return nil, fmt.Errorf("reading %s: blob %s: %w: %w", r.packName(p.pack), id, ErrCorrupt, err)
 	}
 	return b, nil
 }
@@ -124,55 +166,4 @@ func (r *Repo) openBlob(sealed []byte, id ID, p blobLocation) ([]byte, error) {
 		return nil, fmt.Errorf("its hash does not match: %w", ErrCorrupt)
 	}
 	return b, nil
-}
-
-// cache holds recently read ranges of packs, whose other blobs are usually needed soon.
-type cache struct {
-	mu     sync.Mutex
-	ranges []cachedRange // ordered by last use, the latest at the end
-}
-
-type cachedRange struct {
-	pack int32
-	off  uint32
-	data []byte
-}
-
-func (c cachedRange) contains(p blobLocation) bool {
-	end := uint64(c.off) + uint64(len(c.data))
-	return c.pack == p.pack && c.off <= p.offset && uint64(p.offset)+uint64(p.length) <= end
-}
-
-const (
-	aheadBytes = 4 << 20
-	keptRanges = 8
-)
-
-// read returns the ciphertext of a blob in the named pack file. On a cache miss, it reads ahead to cache the following
-// blobs too. A full cache evicts its least recently used range.
-func (c *cache) read(ctx context.Context, r *Repo, name string, p blobLocation) ([]byte, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for i, x := range c.ranges {
-		if x.contains(p) {
-			c.ranges = append(slices.Delete(c.ranges, i, i+1), x)
-			return x.data[p.offset-x.off:][:p.length], nil
-		}
-	}
-
-	// The result is shorter than n near the end of the pack.
-	n := max(int64(p.length), aheadBytes)
-	b, err := r.read(ctx, name, int64(p.offset), n, n)
-	if err != nil {
-		return nil, err
-	}
-	if len(b) < int(p.length) {
-		return nil, fmt.Errorf("reading %s: it ends at %d: %w", name, int(p.offset)+len(b), ErrCorrupt)
-	}
-
-	if len(c.ranges) == keptRanges {
-		c.ranges = slices.Delete(c.ranges, 0, 1)
-	}
-	c.ranges = append(c.ranges, cachedRange{p.pack, p.offset, b})
-	return b[:p.length], nil
 }

@@ -20,9 +20,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"path"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/klauspost/compress/zstd"
@@ -67,26 +69,26 @@ func (id *ID) UnmarshalText(b []byte) error {
 
 // Limits for untrusted input.
 const (
-	maxFile  = 512 << 20 // size of an index or another whole file, also after decompression, in bytes
-	maxBlob  = 256 << 20 // bytes of a blob
-	fetchers = 8
+	maxFile       = 512 << 20 // size of an index or another whole file, also after decompression, in bytes
+	maxBlob       = 256 << 20 // bytes of a blob
+	fetchers      = 32        // concurrent requests for small objects
+	indexFetchers = 8
 )
 
 // Repo is an open repository. It is safe for concurrent use.
 type Repo struct {
-	files     Files
-	key       *key
-	zstd      *zstd.Decoder
-	blobs     map[ID]blobLocation
-	packs     []ID
-	readAhead cache
+	files Files
+	key   *key
+	zstd  *zstd.Decoder
+	blobs map[ID]blobLocation
+	packs []ID
+	trees blockCache
 }
 
 // blobLocation says where a blob is.
 type blobLocation struct {
 	pack                         int32 // number in packs
 	offset, length, uncompressed uint32
-	tree                         bool
 }
 
 // Open opens a repository with one of its passwords and reads its index.
@@ -255,7 +257,6 @@ type indexFile struct {
 		ID    ID `json:"id"`
 		Blobs []struct {
 			ID     ID     `json:"id"`
-			Type   string `json:"type"`
 			Offset uint32 `json:"offset"`
 			Length uint32 `json:"length"`
 			Raw    uint32 `json:"uncompressed_length"`
@@ -270,25 +271,37 @@ func (r *Repo) readIndex(ctx context.Context) error {
 		return err
 	}
 
+	var mu sync.Mutex
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(indexFetchers)
 	for _, name := range names {
-		var x indexFile
-		if err := r.readJSON(ctx, name, hashName, &x); err != nil {
-			return err
-		}
+		g.Go(func() error {
+			var x indexFile
+			if err := r.readJSON(ctx, name, hashName, &x); err != nil {
+				return err
+			}
 
-		for _, p := range x.Packs {
-			r.packs = append(r.packs, p.ID)
-			for _, b := range p.Blobs {
-				if b.Length > maxBlob || b.Raw > maxBlob || b.Length < overhead {
-					return fmt.Errorf("reading %s: blob of %d bytes: %w", name, b.Length, ErrCorrupt)
-				}
-				r.blobs[b.ID] = blobLocation{
-					pack:         int32(len(r.packs) - 1),
-					offset:       b.Offset,
-					length:       b.Length,
-					uncompressed: b.Raw,
-					tree:         b.Type == "tree",
-				}
+			mu.Lock()
+			defer mu.Unlock()
+			return r.addIndex(name, &x)
+		})
+	}
+	return g.Wait()
+}
+
+// addIndex records the locations in the index file with the given name.
+func (r *Repo) addIndex(name string, x *indexFile) error {
+	for _, p := range x.Packs {
+		r.packs = append(r.packs, p.ID)
+		for _, b := range p.Blobs {
+			if b.Length > maxBlob || b.Raw > maxBlob || b.Length < overhead || b.Offset > math.MaxUint32-b.Length {
+				return fmt.Errorf("reading %s: blob of %d bytes: %w", name, b.Length, ErrCorrupt)
+			}
+			r.blobs[b.ID] = blobLocation{
+				pack:         int32(len(r.packs) - 1),
+				offset:       b.Offset,
+				length:       b.Length,
+				uncompressed: b.Raw,
 			}
 		}
 	}

@@ -62,7 +62,26 @@ func (in *Intake) File(e *tree.Entry, body io.Reader) (err error) {
 	}
 
 	markHighEntropy(e, content.highEntropy)
-	return e.SetContent(content.ids, in.storeNode)
+	return in.SetContent(e, content.ids)
+}
+
+// Chunk stores a chunk as it is. It is for data from a repository that cuts files in the same way.
+func (in *Intake) Chunk(data []byte) error {
+	small := len(data) <= in.chunker.cutter.Params().Min
+	return in.Admit(len(data), func() error { return in.chunker.addChunk(data, small, unusedIDs{}) })
+}
+
+// unusedIDs is a [chunkIDs] for a caller that knows the ids.
+type unusedIDs struct{}
+
+func (unusedIDs) next([]byte) *chunk.ID { return nil }
+
+// ChunkDone implements [store.ChunkListener].
+func (unusedIDs) ChunkDone() error { return nil }
+
+// SetContent makes e consist of the given chunks, which the caller must store.
+func (in *Intake) SetContent(e *tree.Entry, ids []chunk.ID) error {
+	return e.SetContent(ids, in.storeNode)
 }
 
 // extents stores the data between the holes of e.

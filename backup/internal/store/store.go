@@ -212,6 +212,11 @@ func (s *Store) Cutter() *chunk.Cutter { return s.cutter.Clone() }
 // Hasher returns a hasher for the calling goroutine.
 func (s *Store) Hasher() *chunk.Hasher { return chunk.NewHasher(s.secret) }
 
+// SameChunks reports whether both repositories cut data into the same chunks with the same IDs, as those of one backup key do.
+func (s *Store) SameChunks(other *Store) bool {
+	return s.secret == other.secret && s.format.Chunk == other.format.Chunk
+}
+
 // IsSmallPack reports whether content of this size, with this number of chunks, is far from filling a pack even on a
 // slow connection. A prune merges such packs.
 func (s *Store) IsSmallPack(size int64, chunks int) bool {
