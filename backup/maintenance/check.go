@@ -26,7 +26,8 @@ import (
 )
 
 // CheckOptions controls how thorough a check is. By default, Check opens all snapshots, directories and index objects
-// and looks for missing packs, but does not read file data.
+// and looks for missing packs, but does not read file data. On a cloud drive, it may then miss packs that no index
+// object describes.
 type CheckOptions struct {
 	ReadData bool   // read and verify every pack
 	Subset   Subset // with ReadData: the packs to read
@@ -123,9 +124,14 @@ func (p *checkProgress) progress() report.Progress {
 }
 
 func (m *Maintainer) newChecker(x *checkProgress) *checker {
+	// The index does not come from the cache, which would hide damage.
+	s := m.newSurvey(m.chunkStore.FetchIndex)
+
+	// A cloud drive needs a request for each of the 256 folders of packs, most of which are empty in a small repository.
+	s.indexedOnly = !x.options.ReadData && m.chunkStore.Backend().EventuallyConsistent()
+
 	return &checker{
-		// The index does not come from the cache, which would hide damage.
-		survey:        m.newSurvey(m.chunkStore.FetchIndex),
+		survey:        s,
 		checkProgress: x,
 		cleanDirs:     make(map[chunk.ID]bool),
 		cleanLeaves:   make(map[chunk.ID]bool),

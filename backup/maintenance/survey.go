@@ -22,6 +22,9 @@ type survey struct {
 	repo *Maintainer
 	read indexReader
 
+	// indexedOnly lets the survey miss unindexed packs, so that it need not list the folders in which the index expects none.
+	indexedOnly bool
+
 	indexes   map[pack.Name]*indexObject
 	packs     map[pack.Name]listedPack // packs that exist
 	table     *table.Table             // also contains packs that do not exist, with the state Lost
@@ -99,12 +102,27 @@ func (s *survey) load(ctx context.Context, listed map[pack.Name]upstream.Info) e
 	s.table = chunkStore.EmptyTable()
 	s.indexes = make(map[pack.Name]*indexObject)
 	s.packs = make(map[pack.Name]listedPack)
-	if err := chunkStore.List(ctx, store.PackDir, s.notePack); err != nil {
-		return err
+	if !s.indexedOnly {
+		if err := chunkStore.List(ctx, store.PackDir, s.notePack); err != nil {
+			return err
+		}
+		return s.loadIndexes(ctx, listed)
 	}
 
+	if err := s.loadIndexes(ctx, listed); err != nil {
+		return err
+	}
+	indexed := make([]pack.Name, s.table.Packs())
+	for n := range indexed {
+		indexed[n] = s.table.Name(n)
+	}
+	return chunkStore.ListPacksNear(ctx, indexed, s.notePack)
+}
+
+// loadIndexes reads the given index objects into s.indexes and s.table.
+func (s *survey) loadIndexes(ctx context.Context, listed map[pack.Name]upstream.Info) error {
 	names := slices.Collect(maps.Keys(listed))
-	return chunkStore.EachIndex(ctx, names, s.read, func(name pack.Name, index *pack.Index, err error) error {
+	return s.repo.chunkStore.EachIndex(ctx, names, s.read, func(name pack.Name, index *pack.Index, err error) error {
 		if errors.Is(err, report.ErrVersion) {
 			return err
 		}

@@ -32,9 +32,37 @@ const smallIndexSize = 64 << 10
 // List calls fn for each object of a folder of the repository. It logs and skips objects
 // whose names are not well formed.
 func (s *Store) List(ctx context.Context, dir string, fn func(pack.Name, upstream.Info)) error {
+	return s.list(ctx, dir, dir, fn)
+}
+
+// ListPacksNear is like [Store.List] for packs, but covers only the folders that the given packs belong in. It saves requests where
+// each folder needs its own. The calls of fn are not concurrent, and come in any order.
+func (s *Store) ListPacksNear(ctx context.Context, packs []pack.Name, fn func(pack.Name, upstream.Info)) error {
+	folders := make(map[string]bool)
+	for _, n := range packs {
+		folders[path.Dir(PackName(n))+"/"] = true
+	}
+
+	var mu sync.Mutex
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(Fetchers)
+	for folder := range folders {
+		group.Go(func() error {
+			return s.list(ctx, PackDir, folder, func(n pack.Name, i upstream.Info) {
+				mu.Lock()
+				defer mu.Unlock()
+				fn(n, i)
+			})
+		})
+	}
+	return group.Wait()
+}
+
+// list is like [Store.List], but covers only the objects of dir whose full names start with prefix.
+func (s *Store) list(ctx context.Context, dir, prefix string, fn func(pack.Name, upstream.Info)) error {
 	last := ""
 	count := 0
-	err := s.backend.List(ctx, dir, "", func(i upstream.Info) error {
+	err := s.backend.List(ctx, prefix, "", func(i upstream.Info) error {
 		// Without this check, a hostile backend could send an endless list.
 		count++
 		if i.Name < last || count > maxListed {
@@ -53,7 +81,7 @@ func (s *Store) List(ctx context.Context, dir string, fn func(pack.Name, upstrea
 		return nil
 	})
 	if err != nil {
-		return fmt.Errorf("listing %s: %w", dir, err)
+		return fmt.Errorf("listing %s: %w", prefix, err)
 	}
 	return nil
 }
