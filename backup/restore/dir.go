@@ -32,14 +32,17 @@ type outDir struct {
 	mounted      bool         // something is mounted here
 	replaced     *replacedDir // receives the files that are replaced in this directory
 	later        *outDir      // its counterpart in [Options.Later], once that is needed; guarded by restorer.laterMu
+
+	pathOnce  sync.Once
+	pathInTop string // see [outDir.relPath]
 }
 
 // relPathOf returns the path of name, relative to the folder into which the files are restored.
 func (d *outDir) relPathOf(name string) string {
-	for ; d.parent != nil; d = d.parent {
-		name = d.name + "/" + name
+	if d.parent == nil {
+		return name
 	}
-	return name
+	return d.relPath() + "/" + name
 }
 
 // relPath returns the path of the directory relative to the destination; "" for the destination.
@@ -47,7 +50,10 @@ func (d *outDir) relPath() string {
 	if d.parent == nil {
 		return ""
 	}
-	return d.parent.relPathOf(d.name)
+
+	// Remembering the result keeps a deep tree from walking up to the top for each file.
+	d.pathOnce.Do(func() { d.pathInTop = d.parent.relPathOf(d.name) })
+	return d.pathInTop
 }
 
 // makeDir creates or opens the directory for the snapshot entry e inside the given parent directory. If
