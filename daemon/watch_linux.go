@@ -42,10 +42,12 @@ type watcher struct {
 
 	mu      sync.Mutex // held for long while sync walks the tree
 	fs      *fsnotify.Watcher
-	dirs    map[string]inode // the watched directories, by their absolute paths
-	paths   map[inode]string // the reverse of dirs
-	maxDirs int              // limit of len(dirs), so that other programs can watch directories, too
+	dirs    map[string]inode           // the watched directories, by their absolute paths
+	paths   map[inode]string           // the reverse of dirs
+	subdirs map[string]map[string]bool // the keys of dirs, by their parent directories
+	maxDirs int                        // limit of len(dirs), so that other programs can watch directories, too
 	limited bool
+	tooDeep bool   // the path of a directory is too long for inotify
 	device  uint64 // of root
 
 	shares map[string]bool // mount points of network disks, which are not watched because they may hang
@@ -54,7 +56,13 @@ type watcher struct {
 }
 
 func newWatcher(f *folder) *watcher {
-	return &watcher{folder: f, wakeup: newSignal(), dirs: make(map[string]inode), paths: make(map[inode]string)}
+	return &watcher{
+		folder:  f,
+		wakeup:  newSignal(),
+		dirs:    make(map[string]inode),
+		paths:   make(map[inode]string),
+		subdirs: make(map[string]map[string]bool),
+	}
 }
 
 // mounts are the file systems of a folder.
@@ -149,8 +157,10 @@ func (w *watcher) sync() {
 	before := w.dirs
 	w.dirs = make(map[string]inode, len(before))
 	clear(w.paths)
+	clear(w.subdirs)
 	limited := w.limited
 	w.limited = false
+	w.tooDeep = false
 	w.add(w.root)
 	for dir := range before {
 		if _, kept := w.dirs[dir]; !kept {
@@ -171,6 +181,8 @@ func (w *watcher) sync() {
 const (
 	limitError = "the system's watch limit was reached"
 	limitHint  = "sudo sysctl fs.inotify.max_user_watches=1048576"
+
+	tooDeepError = "some directories are not watched, because their paths have more than 4,095 bytes"
 )
 
 // watchLimit is the file that holds the per-user limit on inotify watches. Tests replace it.
@@ -263,6 +275,7 @@ func (w *watcher) close() {
 	}
 	clear(w.dirs)
 	clear(w.paths)
+	clear(w.subdirs)
 }
 
 // report sets the [WatchStatus] of the folder. err is the reason why watching has failed, or nil. The caller must hold mu.
@@ -281,6 +294,10 @@ func (w *watcher) report(err error) {
 		st.Mode = "limited"
 		st.Error = limitError
 		st.Hint = advice.Do("", action.Shell(limitHint))
+	case w.tooDeep:
+		st.Mode = "limited"
+		st.Error = tooDeepError
+		st.Hint = advice.Say("Move them to a shorter path, or exclude them.")
 	}
 	w.folder.mu.Lock()
 	w.folder.watch = st
@@ -367,7 +384,7 @@ func (w *watcher) handle(e fsnotify.Event) {
 	// Find out whether the path is a directory. It may be new, or a new mode may have made it readable.
 	isDir := watched
 	if e.Has(fsnotify.Create) || (e.Has(fsnotify.Chmod) && !watched) {
-		info, err := os.Lstat(path)
+		info, err := lstatChild(path)
 		isDir = err == nil && info.IsDir()
 	}
 	if rel, inside := below(root, path); inside && w.folder.ignore.Match(rel, isDir) {
@@ -388,27 +405,37 @@ func (w *watcher) handle(e fsnotify.Event) {
 
 	// A chmod of a watched directory does not affect its watches.
 	if !watched || e.Op != fsnotify.Chmod {
-		w.rewatch(path, e.Has(fsnotify.Remove))
+		w.rewatch(path)
 	}
 
 	// Notify the jobs last. They scan everything below path, which catches changes made before the watches existed.
 	w.folder.changed(path, directory)
 }
 
-// rewatch rebuilds the watches for path and its subdirectories from what is on disk now, since events may be stale. For
-// a deleted directory, pass empty=true to skip the needless search for old watches below it.
-func (w *watcher) rewatch(path string, empty bool) {
+// lstatChild is [os.Lstat] for an entry of a watched directory, whose own path may be too long for a system call.
+func lstatChild(path string) (os.FileInfo, error) {
+	info, err := os.Lstat(path)
+	if !errors.Is(err, syscall.ENAMETOOLONG) {
+		return info, err
+	}
+
+	parent, err := os.OpenRoot(filepath.Dir(path))
+	if err != nil {
+		return nil, err
+	}
+	defer parent.Close()
+	return parent.Lstat(filepath.Base(path))
+}
+
+// rewatch rebuilds the watches for path and its subdirectories from what is on disk now, since events may be stale.
+func (w *watcher) rewatch(path string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.fs == nil {
 		return
 	}
 
-	if empty {
-		w.unwatchOne(path)
-	} else {
-		w.unwatchTree(path)
-	}
+	w.unwatchTree(path)
 	w.add(path)
 	w.report(nil)
 }
@@ -434,20 +461,17 @@ func (w *watcher) unwatchTree(top string) {
 	if _, watched := w.dirs[top]; !watched {
 		return
 	}
-	for dir := range w.dirs {
-		if rest, ok := strings.CutPrefix(dir, top); ok && (rest == "" || rest[0] == '/') {
-			w.unwatchOne(dir)
-		}
+	for dir := range w.subdirs[top] {
+		w.unwatchTree(dir)
 	}
-}
 
-// unwatchOne removes the watch on one directory. The caller must hold mu.
-func (w *watcher) unwatchOne(dir string) {
-	_ = w.fs.Remove(dir) // fsnotify may have removed it
-	if id := w.dirs[dir]; w.paths[id] == dir {
+	_ = w.fs.Remove(top) // fsnotify may have removed it
+	if id := w.dirs[top]; w.paths[id] == top {
 		delete(w.paths, id)
 	}
-	delete(w.dirs, dir)
+	delete(w.dirs, top)
+	delete(w.subdirs, top)
+	delete(w.subdirs[filepath.Dir(top)], top)
 }
 
 // add watches top and its subdirectories breadth first, until a limit is reached. Each directory is watched before it
@@ -465,6 +489,10 @@ func (w *watcher) add(top string) {
 		if errors.Is(err, syscall.ENOSPC) {
 			w.limited = true
 			return
+		}
+		if errors.Is(err, syscall.ENAMETOOLONG) {
+			w.tooDeep = true
+			continue
 		}
 		if err != nil {
 			// Log only the errors that the backup will not report itself.
@@ -513,6 +541,14 @@ func (w *watcher) watchOne(dir string) error {
 	}
 	w.dirs[dir] = id
 	w.paths[id] = dir
+
+	if dir != w.root {
+		parent := filepath.Dir(dir)
+		if w.subdirs[parent] == nil {
+			w.subdirs[parent] = make(map[string]bool)
+		}
+		w.subdirs[parent][dir] = true
+	}
 	return nil
 }
 
@@ -569,7 +605,7 @@ func (w *watcher) appendSubdirs(dir string, queue []string) []string {
 				continue
 			}
 
-			info, err := e.Info()
+			info, err := lstatChild(full)
 			if err != nil {
 				continue
 			}

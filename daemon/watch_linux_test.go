@@ -478,3 +478,72 @@ func TestPrivatePattern(t *testing.T) {
 		}
 	}
 }
+
+// inotify takes a path, which has a limit that directories do not have.
+func TestWatchReportsLongPath(t *testing.T) {
+	root := t.TempDir()
+	w := watch(t, root, nil)
+	top, err := os.OpenRoot(root)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer top.Close()
+
+	name := strings.Repeat("d", 200)
+	deep := name
+	for len(root)+len(deep) < 4096 {
+		if err := top.Mkdir(deep, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		deep += "/" + name
+	}
+	w.drain(t)
+	if st := w.state(); st.Mode != "watching" {
+		t.Errorf("with the longest path that works: %+v", st)
+	}
+
+	if err := top.Mkdir(deep, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	w.drain(t)
+	for _, when := range []string{"after the event", "after a scan"} {
+		if st := w.state(); st.Mode != "limited" || st.Error != tooDeepError {
+			t.Errorf("%s: %+v", when, st)
+		}
+		w.w.sync()
+	}
+
+	if err := top.Remove(deep); err != nil {
+		t.Fatal(err)
+	}
+	w.drain(t)
+	w.w.sync()
+	if st := w.state(); st.Mode != "watching" {
+		t.Errorf("without the directory: %+v", st)
+	}
+}
+
+// Moving a directory finds the watches below it through the index of subdirectories, which must not keep stale entries.
+func TestWatchIndexFollowsMoves(t *testing.T) {
+	root := t.TempDir()
+	mkdir(t, filepath.Join(root, "old/a/b"))
+	mkdir(t, filepath.Join(root, "older"))
+	w := watch(t, root, nil)
+	if err := os.Rename(filepath.Join(root, "old"), filepath.Join(root, "new")); err != nil {
+		t.Fatal(err)
+	}
+	w.drain(t)
+
+	w.w.mu.Lock()
+	defer w.w.mu.Unlock()
+	var indexed []string
+	for _, dirs := range w.w.subdirs {
+		for dir := range dirs {
+			indexed = append(indexed, strings.TrimPrefix(dir, root))
+		}
+	}
+	slices.Sort(indexed)
+	if want := []string{"/new", "/new/a", "/new/a/b", "/older"}; !slices.Equal(indexed, want) || len(w.w.dirs) != len(want)+1 {
+		t.Errorf("the index has %q for %d watches, want %q", indexed, len(w.w.dirs), want)
+	}
+}
