@@ -126,7 +126,8 @@ back. If it was revoked by mistake, put it back with its old secret and run this
 	}
 
 	keys := group("key", "Manage the access keys of S3 clients", add, listKeys, remove, restore)
-	return group("s3", "Manage the S3 gateway", c.s3AddCommand(), on, off, env, c.s3MoveCommand(), c.s3AbortCommand(), keys)
+	return group("s3", "Manage the S3 gateway",
+		c.s3AddCommand(), c.s3ListCommand(), c.s3RemoveCommand(), on, off, env, c.s3MoveCommand(), c.s3AbortCommand(), keys)
 }
 
 func (c *cli) s3AbortCommand() *cobra.Command {

@@ -44,7 +44,7 @@ var jsonResults = map[string]any{
 	"friends": friendsResult{}, "friends group": groupResult{}, "friends invite": keys.Invitation{},
 	"password": passwordResult{}, "recover": install.RecoverResult{}, "restore": restore.RestoreResult{},
 	"s3 env": gateway.EndpointAccess{}, "s3 key add": s3KeyAddResult{}, "s3 key list": []config.S3Key{}, "setup": install.SetupResult{}, "exclude": []sources.ExcludeResult{}, "status": statusResult{},
-	"room": space.RoomResult{}, "s3 add": s3AddResult{}, "s3 on": s3OnResult{},
+	"room": space.RoomResult{}, "s3 add": s3AddResult{}, "s3 on": s3OnResult{}, "s3 list": []listedBucket{},
 	"target": []target{}, "web": webResult{}, "error": errorResult{}, "outcome": op.Outcome{},
 }
 

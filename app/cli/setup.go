@@ -36,6 +36,8 @@ As root, it also asks about the other database servers on this computer.`,
 	fl.StringVar(&o.Target, "target", "",
 		"back up to this `PLACE`: a folder, https://HOST/BUCKET, sftp://HOST/PATH or rclone:REMOTE:PATH")
 	fl.StringArrayVar(&o.Folders, "folder", nil, "back up this `PATH` instead of the home folder (repeatable)")
+	fl.BoolVar(&o.GatewayOnly, "gateway-only", false, "back up only coffer's settings, on a server for the S3 gateway")
+	cmd.MarkFlagsMutuallyExclusive("folder", "gateway-only")
 	fl.StringArrayVar(&o.Schedule, "schedule", nil,
 		"back up only at this `TIME`, such as 02:30 or 'Mon..Fri 20:15' (repeatable)")
 	fl.BoolVar(&o.Yes, "yes", false, "run without prompting")

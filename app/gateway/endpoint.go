@@ -283,12 +283,9 @@ func Disable(ctx context.Context, s *op.Session, m *machine.Machine, yes bool) e
 func confirmS3Off(ctx context.Context, s *op.Session, s3 *config.S3) error {
 	var names []string
 	for _, k := range s3.Keys {
-		names = append(names, strconv.Quote(k.AccessKey))
+		names = append(names, k.AccessKey)
 	}
-	keys := "the access key " + human.And(names)
-	if len(names) > 1 {
-		keys = "the access keys " + human.And(names)
-	}
+	keys := describeKeys(names)
 	if !s.Interactive {
 		return errhint.With(op.Usagef("this would delete %s", keys), "Run the command in a terminal. "+op.YesFlagHint)
 	}

@@ -7,6 +7,8 @@ import (
 
 	"coffer/app/op"
 	"coffer/daemon/service"
+	"coffer/internal/action"
+	"coffer/internal/advice"
 	"coffer/internal/ask"
 	"coffer/machine"
 	"coffer/machine/checkup"
@@ -18,6 +20,10 @@ import (
 func Off(ctx context.Context, s *op.Session, m *machine.Machine, yes bool) error {
 	// The newest paper key may not open all backups yet.
 	s.TellProblems(append(checkup.Keys(m), sheet.Problems(m)...))
+	hasGateway := m.Settings.S3.Listen != ""
+	if hasGateway {
+		s.Warn("This also stops the S3 gateway, so its clients can no longer read or store objects.")
+	}
 
 	if !yes {
 		if !s.Interactive {
@@ -40,6 +46,10 @@ func Off(ctx context.Context, s *op.Session, m *machine.Machine, yes bool) error
 	s.Done("coffer is off. Your backups are still here:")
 	for _, t := range m.Targets() {
 		s.Detail("%s  %s", t.Name, t.Address())
+	}
+	if hasGateway {
+		s.Suggest(advice.Do(fmt.Sprintf("The S3 gateway's objects and access keys stay at %q. To serve them again", m.Settings.S3.Target),
+			action.Recover))
 	}
 	return nil
 }

@@ -45,7 +45,8 @@ type SetupOptions struct {
 	PaperKey string   // file to write the paper key to
 	Password keys.PasswordOptions
 
-	AllowNTFS bool // use a disk with NTFS without asking
+	AllowNTFS   bool // use a disk with NTFS without asking
+	GatewayOnly bool // back up no folder of the user
 }
 
 // setupRun is one run of a setup.
@@ -63,7 +64,7 @@ func newSetup(o SetupOptions, vaults getkey.Recoveries) *setupRun {
 // guided reports whether the setup is fully interactive, with no answers supplied by flags. Such a user may never
 // have used a terminal, so the setup avoids suggesting commands.
 func (r *setupRun) guided(s *op.Session) bool {
-	answered := r.Yes || r.Target != "" || len(r.Folders) > 0 || r.PaperKey != "" || r.Password.Vault != ""
+	answered := r.Yes || r.GatewayOnly || r.Target != "" || len(r.Folders) > 0 || r.PaperKey != "" || r.Password.Vault != ""
 	return !answered && s.Interactive
 }
 
@@ -334,6 +335,10 @@ func (r *setupRun) chooseFolders(ctx context.Context, s *op.Session, plan *setup
 		return err
 	}
 
+	if r.GatewayOnly {
+		return planGatewayOnly(s, plan, schedule)
+	}
+
 	everything := "~"
 	if s.ConfigFile == config.SystemFile {
 		everything = "/"
@@ -381,6 +386,23 @@ func (r *setupRun) chooseFolders(ctx context.Context, s *op.Session, plan *setup
 		return err
 	}
 	return r.offerDumps(ctx, s, &plan.settings)
+}
+
+// planGatewayOnly makes the folder of the settings the only source. A recovery needs a snapshot, and there would be none if no bucket
+// were backed up.
+func planGatewayOnly(s *op.Session, plan *setupPlan, schedule []string) error {
+	dir := filepath.Dir(op.Absolute(s.ConfigFile))
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	folder, err := setup.NewFolder(dir)
+	if err != nil {
+		return err
+	}
+
+	*plan = setupPlan{settings: config.Settings{Schedule: schedule, Folders: []config.Folder{folder}}}
+	s.Suggest(advice.Do("Only coffer's settings will be backed up, and the buckets that you add afterwards", action.AddBucket))
+	return nil
 }
 
 // finishSetup starts the service, and concludes the setup.

@@ -105,6 +105,12 @@ func (c *Client) SyncKeys(ctx context.Context) (endpoint.KeysResult, error) {
 	return call[endpoint.KeysResult](ctx, c, testTimeout, "/keys", request{})
 }
 
+// RemoveBucket deletes a bucket of the S3 gateway with all its objects.
+func (c *Client) RemoveBucket(ctx context.Context, q endpoint.RemoveRequest) error {
+	_, err := call[struct{}](ctx, c, math.MaxInt64, "/remove-bucket", request{Remove: q})
+	return err
+}
+
 // MoveObjects starts, resumes or cancels a move of the S3 gateway's objects, without waiting for it to finish. If q
 // is nil, it only returns the status.
 func (c *Client) MoveObjects(ctx context.Context, q *endpoint.MoveRequest) (endpoint.MoveStatus, error) {

@@ -100,6 +100,8 @@ func (s *service) control(w http.ResponseWriter, r *http.Request) {
 		response, err = struct{}{}, s.s3.ChangeOptions(ctx, q.Options)
 	case "/keys":
 		response, err = s.s3.SyncKeys(ctx)
+	case "/remove-bucket":
+		response, err = struct{}{}, s.s3.RemoveBucket(upstream.LongTask(ctx), q.Remove)
 	case "/endpoint":
 		response, err = struct{}{}, s.s3.Test(ctx)
 	case "/move":
@@ -128,6 +130,7 @@ type request struct {
 	Abort   endpoint.AbortRequest  `json:",omitzero"`
 	Bucket  string                 `json:",omitzero"`
 	Options endpoint.OptionsChange `json:",omitzero"`
+	Remove  endpoint.RemoveRequest `json:",omitzero"`
 	Move    *endpoint.MoveRequest  `json:",omitzero"`
 }
 

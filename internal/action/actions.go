@@ -126,6 +126,7 @@ var (
 	KeepEndpointHere = Action{usage: "coffer s3 on --here"}
 	DisableEndpoint  = Action{usage: "coffer s3 off"}
 	AddBucket        = Action{usage: "coffer s3 add NAME"}
+	ListBuckets      = Action{usage: "coffer s3 list"}
 	BackUpBucket     = Action{usage: "coffer s3 add NAME --backup"}
 	SkipBucketBackup = Action{usage: "coffer s3 add NAME --no-backup"}
 	AbortUploads     = Action{usage: "coffer s3 abort"}

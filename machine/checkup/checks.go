@@ -15,6 +15,7 @@ import (
 	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/internal/problem"
+	"coffer/keyring"
 	"coffer/machine"
 	"coffer/machine/coverage"
 	"coffer/machine/sheet"
@@ -256,6 +257,19 @@ func buckets(ctx context.Context, m *machine.Machine) problem.List {
 // offline.
 const vaultGrace = day
 
+// unmaintainedPassword warns if the S3 gateway runs on a machine that does not know the vault of its password, as after a container
+// has lost its volume. Unlike a user's second computer, such a server has nobody else to renew the password.
+func unmaintainedPassword(m *machine.Machine) problem.List {
+	if m.Settings.S3.Listen == "" || !m.Ring.Profile().Has(keyring.MethodPassword) || m.VaultClient().Joined() {
+		return nil
+	}
+	return problem.List{{
+		ID: "vault:invitation", Kind: problem.Vault, Severity: problem.Warning,
+		Text: "This computer cannot check or renew your password, because it does not know your vault.",
+		Hint: advice.Do("Get a new invitation, and enter it", action.JoinVault),
+	}}
+}
+
 // worstVaultProblem checks the vault, and returns the report with only the worst problem, since one cause often leads to several.
 func worstVaultProblem(ctx context.Context, m *machine.Machine) (*client.Report, problem.List) {
 	report, found := Vault(ctx, m, vaultGrace)
@@ -263,7 +277,7 @@ func worstVaultProblem(ctx context.Context, m *machine.Machine) (*client.Report,
 		m.Log.Warn("cannot monitor the addresses on the card", zap.Error(err))
 	}
 
-	found = withoutLockout(found)
+	found = append(withoutLockout(found), unmaintainedPassword(m)...)
 	found.Sort()
 	if len(found) == 0 || found[0].Severity > problem.Warning {
 		return report, nil

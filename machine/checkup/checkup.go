@@ -66,7 +66,7 @@ func Diagnose(ctx context.Context, m *machine.Machine, testTarget func(context.C
 		f.List = append(f.List, testTarget(ctx, t)...)
 	}
 	_, found := Vault(ctx, m, 0)
-	f.List = slices.Concat(f.List, found, rereadPasses(m))
+	f.List = slices.Concat(f.List, found, unmaintainedPassword(m), rereadPasses(m))
 	f.secrets()
 	f.freeSpace()
 	f.swap("/proc/swaps")
