@@ -125,7 +125,7 @@ type syntheticTarget struct {
 
 const (
 	listingPage  = 1000
-	bytesPerName = 360 // in MinIO's XML
+	bytesPerName = 360 // a little more than in MinIO's XML
 )
 
 func newSyntheticTarget(b *testing.B, dir string, w *wire) benchTarget {
