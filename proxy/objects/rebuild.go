@@ -62,7 +62,10 @@ func (r *Rebuild) expect(files int64) {
 func (r *Rebuild) reset() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.listed, r.done, r.fraction, r.expected = 0, 0, 0, 0
+	r.listed = 0
+	r.done = 0
+	r.fraction = 0
+	r.expected = 0
 }
 
 // addDone counts listed files that need no more work.

@@ -13,8 +13,8 @@ import (
 	"coffer/upstream"
 )
 
-// scripts are the histories of the simulation that need too many accidents to come up at random. Each fails without the rule that
-// it is named after. Their requests concern one key.
+// scripts are the histories of the simulation that need too many accidents to come up at random. Each is named after the rule
+// that it tests. Their requests concern one key.
 var scripts = map[string]func(*world){
 	"older files of a lost version are kept": func(w *world) {
 		older, current := w.twoFiles()
