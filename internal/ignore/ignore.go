@@ -18,7 +18,13 @@ import (
 )
 
 // Rules are the patterns of a folder. The zero value excludes nothing.
-type Rules []pattern
+type Rules struct {
+	patterns []pattern
+
+	// These are ascending positions in patterns. A name is tried only against those with its extension, and the general ones.
+	byExtension map[string][]int
+	general     []int
+}
 
 type pattern struct {
 	segments []string // of the path; "**" stands for any number of segments
@@ -27,14 +33,41 @@ type pattern struct {
 }
 
 // New parses patterns.
-func New(lines []string) (r Rules) {
+func New(lines []string) Rules { return Rules{}.Then(lines) }
+
+// Then returns the rules of r followed by more patterns, which therefore overrule them.
+func (r Rules) Then(lines []string) (all Rules) {
+	for _, p := range r.patterns {
+		all.add(p)
+	}
 	for _, l := range lines {
 		if p, ok := parse(l); ok {
-			r = append(r, p)
+			all.add(p)
 		}
 	}
-	return r
+	return all
 }
+
+func (r *Rules) add(p pattern) {
+	position := len(r.patterns)
+	r.patterns = append(r.patterns, p)
+
+	// Every name that the pattern matches ends with the literal text after its last special character.
+	last := p.segments[len(p.segments)-1]
+	tail := last[strings.LastIndexAny(last, `*?[]\`)+1:]
+	if tail != last && !strings.Contains(tail, ".") {
+		r.general = append(r.general, position)
+		return
+	}
+
+	if r.byExtension == nil {
+		r.byExtension = make(map[string][]int)
+	}
+	r.byExtension[extension(tail)] = append(r.byExtension[extension(tail)], position)
+}
+
+// extension returns name from its last dot, or all of it if it has none.
+func extension(name string) string { return name[max(strings.LastIndexByte(name, '.'), 0):] }
 
 // parse reads one line in the syntax of gitignore. ok is false for a comment, and for a line without a pattern.
 func parse(line string) (p pattern, ok bool) {
@@ -66,16 +99,29 @@ func parse(line string) (p pattern, ok bool) {
 // Match reports whether the rules exclude file, a path relative to the folder, without considering its parent
 // directories.
 func (r Rules) Match(file string, dir bool) bool {
-	if len(r) == 0 {
-		return false
-	}
-	names := strings.Split(file, "/")
-	for _, p := range slices.Backward(r) {
-		if (dir || !p.dirOnly) && matchPath(p.segments, names) {
-			return !p.negate
+	name := file[strings.LastIndexByte(file, '/')+1:]
+	winner := -1
+	for _, positions := range [][]int{r.byExtension[extension(name)], r.general} {
+		for _, i := range slices.Backward(positions) {
+			if i < winner {
+				break
+			}
+			if r.patterns[i].matches(file, name, dir) {
+				winner = i
+				break
+			}
 		}
 	}
-	return false
+	return winner >= 0 && !r.patterns[winner].negate
+}
+
+// matches reports whether p matches file, whose last element is name.
+func (p *pattern) matches(file, name string, dir bool) bool {
+	// Most patterns fail at the name, which saves trying them against each ancestor.
+	if (p.dirOnly && !dir) || !matchName(p.segments[len(p.segments)-1], name) {
+		return false
+	}
+	return matchPath(p.segments, strings.Split(file, "/"))
 }
 
 // Excludes reports whether file or any of its parent directories is excluded.
@@ -91,7 +137,7 @@ func (r Rules) Excludes(file string, dir bool) bool {
 // MayMatchBelow reports whether a pattern can match anything inside dir, a path relative to the folder.
 func (r Rules) MayMatchBelow(dir string) bool {
 	names := strings.Split(dir, "/")
-	return slices.ContainsFunc(r, func(p pattern) bool {
+	return slices.ContainsFunc(r.patterns, func(p pattern) bool {
 		for i, segment := range p.segments {
 			if i == len(names) || segment == "**" {
 				return true

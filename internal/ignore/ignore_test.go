@@ -1,6 +1,7 @@
 package ignore
 
 import (
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -133,6 +134,27 @@ func TestCheck(t *testing.T) {
 		case tt.bad == "" && len(got) == 0:
 		case len(got) != 1 || got[0].Pattern != tt.bad || got[0].Instead != tt.instead:
 			t.Errorf("%s: %+v", tt.patterns, got)
+		}
+	}
+}
+
+// A name is tried only against the patterns that can match its extension, and the last matching pattern still wins.
+func TestManyExtensions(t *testing.T) {
+	lines := []string{"draft*"}
+	for i := range 1000 {
+		lines = append(lines, "*.e"+strconv.Itoa(i))
+	}
+	r := New(append(lines, "!keep*", "keep.e7", "!draft.e8", "Makefile", `*\.x`, "*.[ch]"))
+
+	if tried := len(r.general) + len(r.byExtension[".e7"]); tried > 5 {
+		t.Errorf("a name is tried against %d patterns", tried)
+	}
+	for path, want := range map[string]bool{
+		"a/b.e7": true, "a.e7/b": false, "a/keep.e6": false, "a/keep.e7": true, "draft.e8": false, "draft.txt": true,
+		".e999": true, "e7": false, "a/Makefile": true, "a.Makefile": false, "a.x": true, "a.c": true,
+	} {
+		if got := r.Match(path, false); got != want {
+			t.Errorf("%s: got %t", path, got)
 		}
 	}
 }

@@ -86,7 +86,7 @@ func (l *Listing) Exclusions(before, after *snapshot.Snapshot) *Exclusions {
 	if i >= 0 {
 		e.folder = cfg.Folders[i]
 	}
-	e.patterns = append(ignore.Folder(after.Path, e.folder.Exclude), ignore.New(apps.DumpedExcludes(cfg, top))...)
+	e.patterns = ignore.Folder(after.Path, e.folder.Exclude).Then(apps.DumpedExcludes(cfg, top))
 	return e
 }
 

@@ -173,7 +173,7 @@ func (s *scanner) scan(prev *tree.Entry) (*dirNode, error) {
 func (r *run) open(top *dirNode) error {
 	source := r.options.Path
 	top.path = source
-	top.rules = append(ignore.Folder(source, r.options.Exclude), ignore.New(r.options.AlwaysExclude)...)
+	top.rules = ignore.Folder(source, r.options.Exclude).Then(r.options.AlwaysExclude)
 	if r.options.Files != nil {
 		top.dir = r.options.Files
 		return nil
@@ -189,7 +189,7 @@ func (r *run) open(top *dirNode) error {
 	if !isDir {
 		top.path = path.Dir(source)
 		top.onlyFile = path.Base(source)
-		top.rules = nil
+		top.rules = ignore.Rules{}
 	}
 
 	top.dir, err = withTimeout(r.ctx, top.path, func() (tree.SourceDir, error) {
