@@ -21,6 +21,7 @@ import (
 	"coffer/internal/ignore"
 	"coffer/internal/notify"
 	"coffer/internal/problem"
+	"coffer/internal/sleep"
 	"coffer/machine"
 	"coffer/upstream/open"
 )
@@ -478,6 +479,16 @@ func (d *Daemon) watchProblems() error {
 		st := d.Status()
 		d.notifyProblems(&st)
 		d.pingMonitors(&st, pinged)
+		d.RestAfterStatus(d.ctx)
+	}
+}
+
+// RestAfterStatus paces a loop that computes the status after events. Both the cost of a status and the number of events grow with
+// the number of jobs, so it waits in proportion to them, and not at all if there are fewer than ten.
+func (d *Daemon) RestAfterStatus(ctx context.Context) {
+	const restPerTenJobs = 200 * time.Millisecond
+	if tens := len(d.current.Load().jobs) / 10; tens > 0 {
+		sleep.For(ctx, time.Duration(tens)*restPerTenJobs)
 	}
 }
 

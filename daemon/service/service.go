@@ -240,7 +240,12 @@ func (s *service) updateSystemdStatus(ctx context.Context) error {
 	var e daemon.Event
 	for {
 		if e.Kind != daemon.Progress {
+			// One status covers all events so far.
+			for range len(events) {
+				<-events
+			}
 			s.systemd.Status(s.Status().String())
+			s.RestAfterStatus(ctx)
 		}
 		select {
 		case <-ctx.Done():
