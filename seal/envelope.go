@@ -30,6 +30,7 @@ type wireEnvelope struct {
 	Replaced   bool              `cbor:"4,keyasint,omitempty"`
 	Headers    map[string]string `cbor:"5,keyasint,omitempty"`
 	Meta       map[string]string `cbor:"6,keyasint,omitempty"`
+	LongKey    string            `cbor:"8,keyasint,omitempty"`  // only read; see [Keys.OpenFormat1Name]
 	Bucket     []byte            `cbor:"9,keyasint,omitempty"`  // padded
 	Key        []byte            `cbor:"10,keyasint,omitempty"` // likewise
 }

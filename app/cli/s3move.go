@@ -21,7 +21,9 @@ TARGET, they are re-encrypted on their current target. You need space for both s
 originals are deleted only after the copies are verified and the gateway has switched over.
 
 Clients can keep reading during the move, but writes fail with a retryable error and unfinished
-uploads are aborted. The move runs in the service and resumes after a restart.`,
+uploads are aborted. The move runs in the service and resumes after a restart.
+
+The command also converts objects that coffer 1.0.0-rc.1 has stored.`,
 		Example: "  coffer s3 move\n  coffer s3 move nas",
 		Args:    argCount(0, 1),
 		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {

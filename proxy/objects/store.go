@@ -48,7 +48,9 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/semaphore"
 
+	"coffer/internal/action"
 	"coffer/internal/disk"
+	"coffer/internal/errhint"
 	"coffer/proxy/internal/cache"
 	"coffer/proxy/internal/index"
 	"coffer/seal"
@@ -73,9 +75,9 @@ var (
 	ErrNotEmpty = errors.New("bucket is not empty")
 
 	// ErrFormat1 means that the store has objects whose files have names of format 1. Without refusing them, this release
-	// would take the objects for lost, and their files for garbage.
-	ErrFormat1 = errors.New(`some S3 objects are still in the format of coffer 1.0.0-rc.1; ` +
-		`convert them with "coffer s3 move" of coffer 1.0.0-rc.3`)
+	// would take the objects for lost, and their files for garbage. See [Conversion].
+	ErrFormat1 = errhint.Do(errors.New("some S3 objects are still in the format of coffer 1.0.0-rc.1"),
+		"Convert them", action.MoveObjects)
 
 	// ErrVersioningEnabled means that versioning was enabled during a write that would have replaced a version.
 	ErrVersioningEnabled = errors.New("versioning was enabled on the bucket during this write")

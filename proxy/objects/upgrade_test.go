@@ -78,3 +78,20 @@ func TestAttributeFilesNeedFence(t *testing.T) {
 		s.Maintain(t.Context())
 	}
 }
+
+// The upgrade from format 3 rewrites the settings of the bucket, and no object.
+func TestUpgradeFromFormatThree(t *testing.T) {
+	s := newStore(t)
+	s.config.Keys, _ = testvector.Endpoint(t, "../testdata/vectors3.json", s.faults)
+	s.reopen(false)
+	files := strings.Join(s.objectFiles(), "\n")
+
+	s.Maintain(t.Context())
+	s.loseMachine()
+	if b, err := s.Bucket("bucket"); err != nil || b.Format != index.BucketFormat || b.Tags != "a=b" {
+		t.Errorf("the bucket is %+v, %v", b, err)
+	}
+	if got := strings.Join(s.objectFiles(), "\n"); got != files || s.find("tagged").Object.Headers["x-amz-tagging"] != "c=d" {
+		t.Errorf("the tags are lost, or the files have changed from\n%s\nto\n%s", files, got)
+	}
+}

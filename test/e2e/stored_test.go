@@ -88,7 +88,7 @@ func isSupported(release string) bool {
 	return !slices.Contains([]string{"1.0.0-rc.1", "1.0.0-rc.2"}, filepath.Base(release))
 }
 
-// hasFormat1Objects reports whether the S3 objects of a stored release must be refused.
+// hasFormat1Objects reports whether the S3 objects of a stored release must be refused until "s3 move" has converted them.
 func hasFormat1Objects(release string) bool { return filepath.Base(release) == "1.0.0-rc.1" }
 
 // archive is a machine whose home folder has the content of one archive of a stored release.
@@ -242,7 +242,7 @@ func restoreUnsupported(t *testing.T, release string, buckets *testminio.Server)
 			mustRestore(fresh, "recover", "--yes", "--target", a.target, "--paper-key", a.Path(keyFile))
 			a.expectFiles("last", fresh.Path("src"))
 			if kind == "folder" && hasFormat1Objects(release) {
-				a.expectObjectsRefused(fresh)
+				a.convertObjects(fresh)
 			}
 		})
 	}
@@ -254,8 +254,8 @@ func restoreUnsupported(t *testing.T, release string, buckets *testminio.Server)
 	})
 }
 
-// expectObjectsRefused lets m take over S3 objects of format 1. It must name the way out, and leave their files alone.
-func (a *archive) expectObjectsRefused(m *machine) {
+// convertObjects lets m take over S3 objects of format 1. It must leave their files alone until it is asked to convert them.
+func (a *archive) convertObjects(m *machine) {
 	const listObjects = "find target/s3 -type f -print0 | sort -z | xargs -0 sha256sum"
 	before := a.Sh(listObjects)
 
@@ -263,14 +263,16 @@ func (a *archive) expectObjectsRefused(m *machine) {
 	service := m.Start("cofferd")
 	service.WaitUntil("the refusal", func() bool {
 		out, errOut, _ := m.Run("coffer", "status")
-		return strings.Contains(strings.Join(strings.Fields(out+errOut), " "), `"coffer s3 move" of coffer 1.0.0-rc.3`)
+		return strings.Contains(strings.Join(strings.Fields(out+errOut), " "), "Convert them: coffer s3 move")
 	})
 	m.Run("coffer", "check", "--repair", "--give-up") // only what it deletes matters
-	service.Stop()
-
 	if after := a.Sh(listObjects); after != before {
 		a.T.Errorf("the objects have changed from\n%sto\n%s", before, after)
 	}
+
+	m.Must("coffer", "s3", "move")
+	a.expect("objects", listVersions(a.T, m.s3Client()))
+	service.Stop()
 }
 
 // startStoredVault runs the stored server at a new address, which it returns.

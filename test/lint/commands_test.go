@@ -48,8 +48,7 @@ func TestOnlyFrontEndsSpellCommands(t *testing.T) {
 				continue
 			}
 			text, _ := strconv.Unquote(literal.Value)
-			forEarlierRelease := strings.HasSuffix(text, `" of coffer 1.0.0-rc.3`) // no button can run that
-			if command := commandLine.FindString(text); command != "" && !slices.Contains(labels, text) && !forEarlierRelease {
+			if command := commandLine.FindString(text); command != "" && !slices.Contains(labels, text) {
 				t.Errorf("%s spells out %q; use internal/action", files.Position(literal.Pos()), command)
 			}
 		}

@@ -109,7 +109,9 @@ func (runner *Runner) Move(ctx context.Context, q *MoveRequest) (MoveStatus, err
 	case q.Cancel:
 		err = runner.mover.cancel(ctx, e)
 	default:
-		err = runner.mover.plan(ctx, e, q.Target)
+		if err = runner.mover.convert(ctx, e); err == nil {
+			err = runner.mover.plan(ctx, e, q.Target)
+		}
 	}
 	if q != nil && (err == nil || q.Cancel) {
 		runner.mover.wake()
@@ -118,6 +120,17 @@ func (runner *Runner) Move(ctx context.Context, q *MoveRequest) (MoveStatus, err
 		return MoveStatus{Error: err.Error(), Hint: machine.HintOf(err)}, nil
 	}
 	return runner.mover.update(func(s *MoveStatus) { s.Target = e.target.Name }), nil
+}
+
+// convert rewrites any objects of format 1, unless a move is under way.
+func (mv *mover) convert(ctx context.Context, e *instance) error {
+	if e.moved.Load() || (e.IsOpen() && e.target.State().MoveTo != machine.ObjectLocation{}) {
+		return nil
+	}
+	if _, err := ResolveKeys(ctx, e.target); err != nil {
+		return e.target.Explain(err)
+	}
+	return e.target.Explain(e.ConvertFormat1(upstream.LongTask(ctx)))
 }
 
 // plan schedules a move of e's S3 objects to the named target, under the newest backup key. It does nothing if that
