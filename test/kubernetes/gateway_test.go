@@ -40,7 +40,7 @@ const (
 // may be lost. The test logs each outage.
 func TestGateway(t *testing.T) {
 	need.Flag(t, os.Getenv("CLUSTER_NODE") != "", "make test-kubernetes")
-	c := deploy(t)
+	c := deploy(t, "gateway.yaml")
 	w := startWriters(t, c.client)
 	w.awaitWrites()
 
@@ -81,27 +81,30 @@ type cluster struct {
 	target   *testminio.Server
 	offline  atomic.Bool // the pod cannot reach the target
 	paperKey string
+	pod      string // the one that gets signals
 	volumes  int
 	service  string // its IP address
 	client   *minio.Client
 }
 
-func deploy(t *testing.T) *cluster {
-	c := &cluster{t: t, target: testminio.Start(t), paperKey: keyring.PaperText(seal.NewKey())}
+// deploy replaces the gateway of any earlier test with that of a file in configs/kubernetes.
+func deploy(t *testing.T, file string) *cluster {
+	c := &cluster{t: t, pod: pod, target: testminio.Start(t), paperKey: keyring.PaperText(seal.NewKey())}
 	c.Machine = testuser.New(t, "KUBECONFIG="+os.Getenv("KUBECONFIG"))
 	t.Cleanup(func() {
 		if t.Failed() {
-			out, _, _ := c.Run("sh", "-c", "kubectl describe "+pod+"; kubectl logs --tail 50 "+pod)
+			out, _, _ := c.Run("sh", "-c", "kubectl describe pods; kubectl logs --tail 50 --prefix --selector app=coffer")
 			t.Log(out)
 		}
 	})
+	c.kubectl("delete", "statefulsets,deployments,replicasets,pods", "--all", "--now")
 	c.target.Bucket(t, "backups")
 	c.setSecret(c.target.NewKey(t, "first", allowAll))
 	c.addVolume()
 	c.kubectl("label", "namespace", "default", "pod-security.kubernetes.io/enforce=restricted")
 
 	// These are the two lines that the guide tells the user to change.
-	manifest, err := os.ReadFile("../../configs/kubernetes/gateway.yaml")
+	manifest, err := os.ReadFile("../../configs/kubernetes/" + file)
 	testfiles.Must(t, err)
 	c.apply(strings.NewReplacer(
 		"registry.example.org/coffer:VERSION", "coffer\n          imagePullPolicy: Never",
@@ -186,7 +189,7 @@ func (c *cluster) rollOut() {
 // container returns the ID of the gateway's container, which changes at each restart.
 func (c *cluster) container() string {
 	c.t.Helper()
-	id := c.kubectl("get", pod, "--output", "jsonpath={.status.containerStatuses[0].containerID}")
+	id := c.kubectl("get", c.pod, "--output", "jsonpath={.status.containerStatuses[0].containerID}")
 	return strings.TrimPrefix(id, "containerd://")
 }
 
