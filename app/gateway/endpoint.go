@@ -276,7 +276,12 @@ func Disable(ctx context.Context, s *op.Session, m *machine.Machine, yes bool) e
 	if len(s3.Keys) == 0 {
 		return nil
 	}
-	return storeRevocation(ctx, s, m)
+
+	// Turning the gateway off is also the way out if its target is lost, so this must not fail.
+	if _, err := storeKeys(ctx, s, m); err != nil {
+		s.Warn("The target does not know yet that the access keys are revoked: %v", err)
+	}
+	return nil
 }
 
 // confirmS3Off returns nil if the user wants to delete all access keys.

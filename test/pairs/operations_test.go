@@ -76,9 +76,11 @@ var harmless = map[string][]string{
 		"password", "key print", "heirs print", "heirs replace", "heirs remove", "friends list", "friends join", "friends invite",
 		"friends confirm", "friends remove", "friends group",
 	},
-	"only extends object locks":           {"target edit", "task renew_locks"},
-	"concerns only the gateway's objects": {"s3 abort", "s3 add", "s3 on", "s3 off", "s3 env", "s3 move", "s3 key add", "s3 key list", "s3 key remove"},
-	"runs before the machine is set up":   {"setup", "recover"},
+	"only extends object locks":                    {"target edit", "task renew_locks"},
+	"concerns only the gateway's objects":          {"s3 abort", "s3 add", "s3 on", "s3 off", "s3 env", "s3 move", "s3 key add", "s3 key list", "s3 key remove"},
+	"concerns only the gateway's buckets and keys": {"s3 list", "s3 key restore"},
+	"deletes snapshots only through a purge":       {"s3 remove"},
+	"runs before the machine is set up":            {"setup", "recover"},
 }
 
 // A new command or task has to join the matrix, or the list of those that need not.

@@ -241,6 +241,7 @@ func (k *keyKeeper) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-k.wakeup:
+			due = retry != nil
 		case <-retry:
 			due = true
 		case <-hourly.C:

@@ -30,7 +30,9 @@ func TestWeeklyCheckReadsObjects(t *testing.T) {
 	m := place.target(t, "anna", "[s3]", "listen = '127.0.0.1:1'", "no_backup = ['photos']",
 		"[[s3.key]]", "access_key = 'anna'", fmt.Sprintf("secret_file = %q", secretFile)).Machine
 	testfiles.Must(t, m.Targets()[0].BackupKeys().Sync(t.Context()))
-	g := NewRunner(nil, m, prometheus.NewRegistry())
+	service := &host{t: t}
+	service.machine.Store(m)
+	g := NewRunner(service, m, prometheus.NewRegistry())
 	m.Objects = g
 
 	server := httptest.NewServer(g.active)
