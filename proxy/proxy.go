@@ -98,6 +98,7 @@ type Endpoint struct {
 
 	// endRound makes Run check at once whether the store is stale. It is nil unless Run has been called.
 	endRound atomic.Pointer[context.CancelFunc]
+	idleness idleness
 
 	// storeInUse is read-locked by every request and write-locked to close the store. New requests are rejected
 	// rather than queued in the meantime, because running uploads may take hours.
@@ -146,6 +147,7 @@ func New(c Config) (*Endpoint, error) {
 func (e *Endpoint) Run(ctx context.Context) error {
 	tick := time.NewTicker(time.Minute)
 	defer tick.Stop()
+	e.idleness.noteUse(time.Now())
 
 	for ctx.Err() == nil {
 		e.closeIfStale(ctx)
@@ -181,8 +183,7 @@ func (e *Endpoint) closeIfStale(ctx context.Context) {
 	if s == nil {
 		return
 	}
-	stale := s.Damaged() || errors.Is(s.CheckCurrent(ctx), objects.ErrEpochEnded)
-	if !stale {
+	if !s.Damaged() && !e.isReplaced(ctx, s) {
 		return
 	}
 
@@ -193,6 +194,18 @@ func (e *Endpoint) closeIfStale(ctx context.Context) {
 	if err := e.closeStore(); err != nil {
 		e.log.Warn("closing the store", zap.Error(err))
 	}
+}
+
+// isReplaced reports whether another gateway has used the target of s, as far as a check is due; see [idleness].
+func (e *Endpoint) isReplaced(ctx context.Context, s *objects.Store) bool {
+	if !e.idleness.startCheck(time.Now()) {
+		return false
+	}
+	err := s.CheckCurrent(ctx)
+	if err != nil {
+		e.idleness.noteUse(time.Now())
+	}
+	return errors.Is(err, objects.ErrEpochEnded)
 }
 
 // closeStore closes the store if it is open. The caller must hold the write lock.

@@ -59,6 +59,7 @@ func (e *Endpoint) withCurrentStore(ctx context.Context, do func(*objects.Store)
 		return err
 	}
 
+	e.idleness.noteUse(time.Now())
 	err = s.CheckCurrent(ctx)
 	if endRound := e.endRound.Load(); endRound != nil && errors.Is(err, objects.ErrEpochEnded) {
 		(*endRound)()

@@ -27,7 +27,7 @@ import (
 const idleOutageGrace = time.Hour
 
 // health summarizes the results of a gateway's recent requests. It stays current even without clients, because the
-// gateway rereads its ownership claim from the target every minute.
+// gateway rereads its ownership claim from the target every minute, or every five while it is idle.
 type health struct {
 	mu sync.Mutex
 
