@@ -86,7 +86,7 @@ func unsavedFiles(r result) (names []string, only bool) {
 
 // settle waits until the status says that everything is backed up, which the audit then has to confirm.
 func (s *system) settle() time.Time {
-	// The service learns of changes in a bucket only from a scan.
+	// The changes in a bucket would wait for five minutes.
 	s.laptop.WaitForOutput(0, "", "coffer", "backup", s.objects.path)
 	testuser.Retry(s.t, "a good status", func() error {
 		// The headline alone would not do, because it tolerates the few seconds for which changes wait.

@@ -45,6 +45,9 @@ func (runner *Runner) startBackups(bucket string) error {
 		// The file may be newer than the settings in effect.
 		if !s.HasBucketChoice(bucket) {
 			s.SetBucketBackup(bucket, true)
+
+			// The snapshots of an earlier bucket with this name may still be kept under their own policy.
+			s.Folders[len(s.Folders)-1].Keep = m.PoliciesInForce().Sources[config.BucketsDir+"/"+bucket]
 		}
 	})
 	if err != nil {
