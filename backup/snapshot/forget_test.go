@@ -5,6 +5,8 @@ package snapshot_test
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -236,6 +238,33 @@ func TestOnlyDeletionsByOthersAreReported(t *testing.T) {
 	wantDeleted()
 	must(t, otherMachine(t, f).Drop(t.Context(), back[0]))
 	wantDeleted(back[0].ID)
+}
+
+// The state cannot be written during a deletion, and another machine prunes before this one looks again.
+func TestOwnDeletionNeedsNoLocalRecord(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	own, _ := f.Backup()
+	stolen, _ := f.Backup()
+	f.Backup()
+
+	state := filepath.Join(f.Config.StateDir, "history")
+	before, err := os.ReadFile(state)
+	must(t, err)
+	_, err = f.Repo.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{own.ID}})
+	must(t, err)
+	must(t, os.WriteFile(state, before, 0o600))
+
+	other := otherMachine(t, f)
+	must(t, other.Drop(t.Context(), stolen))
+	_, err = other.Prune(t.Context(), maintenance.PruneOptions{Immediate: true})
+	must(t, err)
+
+	repo := f.Reopen()
+	_, err = repo.Snapshots(t.Context())
+	must(t, err)
+	if got, _ := repo.DeletedByOthers(); !slices.Equal(got, []string{stolen.ID}) {
+		t.Errorf("others have deleted %q, want only %s", got, stolen.ID)
+	}
 }
 
 func TestUnforgetReportsPrunedData(t *testing.T) {

@@ -43,6 +43,8 @@ type machineState struct {
 	// LostUntil is the order up to which the machine has no record of its snapshots, because it has lost this state.
 	LostUntil time.Time `cbor:"13,keyasint,omitzero"`
 
+	DeletionKey deletionKey `cbor:"14,keyasint,omitzero"`
+
 	// Keys 6, 7, 8 and 10 are retired. A new slice or map, here or in repoState, must be added to [machineState.clone].
 
 	*repoState `cbor:"-"` // the entry of Repos for the open repository
@@ -87,7 +89,7 @@ type KnownSnapshot struct {
 	Name        pack.Name   `cbor:"1,keyasint"`
 	Time        int64       `cbor:"2,keyasint"` // of the snapshot, Unix seconds
 	Fingerprint fingerprint `cbor:"3,keyasint"`
-	Needed      bool        `cbor:"4,keyasint,omitempty"` // a backup of this machine, which it has not tried to remove
+	Needed      bool        `cbor:"4,keyasint,omitempty"` // a backup of this machine, which it has not deleted
 	Missing     bool        `cbor:"6,keyasint,omitempty"` // the last listing lacked it, or a tombstone lists it
 
 	// DeletedAt is when this machine noticed that the snapshot is gone although it is needed, in Unix seconds.
@@ -218,6 +220,7 @@ func (st *LocalState) recoverIdentity() {
 // dropped once a copy reappears.
 func (st *LocalState) noteListing(found []*Snapshot, missing []KnownSnapshot, removed func(pack.Name) bool) {
 	_ = st.update(func(m *machineState) {
+		m.DeletionKey.ensure()
 		m.noteFound(found, removed)
 		exists := m.noteGone(missing, removed)
 		m.forgetRemoved(exists, removed)
@@ -268,8 +271,8 @@ func (st *LocalState) uploadTimes() map[pack.Name]time.Time {
 }
 
 // noteGone flags missing and deleted snapshots in the local record. The callback reports whether a snapshot is marked
-// as deleted. For snapshots that this machine still needs, noteGone also records when the loss was first noticed. It
-// returns the fingerprints of the snapshots that still exist.
+// as deleted. Unless this machine has deleted a needed snapshot itself, noteGone also records when the loss was first noticed.
+// It returns the fingerprints of the snapshots that still exist.
 func (m *machineState) noteGone(missing []KnownSnapshot, removed func(pack.Name) bool) (exists map[fingerprint]bool) {
 	exists = make(map[fingerprint]bool, len(m.Known))
 	for i, o := range m.Known {
@@ -277,11 +280,16 @@ func (m *machineState) noteGone(missing []KnownSnapshot, removed func(pack.Name)
 		if gone {
 			m.Known[i].Missing = true
 		}
-		if gone && o.Needed {
-			m.Known[i].DeletedAt = cmp.Or(o.DeletedAt, time.Now().Unix())
-		}
-		if !gone && o.DeletedAt == 0 {
+
+		switch {
+		case !gone && o.DeletedAt == 0:
 			exists[o.Fingerprint] = true
+		case !gone || !o.Needed:
+		case removed(m.DeletionKey.proof(o.Name)):
+			m.Known[i].Needed = false
+			m.Known[i].DeletedAt = 0
+		default:
+			m.Known[i].DeletedAt = cmp.Or(o.DeletedAt, time.Now().Unix())
 		}
 	}
 	return exists
@@ -304,25 +312,6 @@ func (m *machineState) forgetRemoved(exists map[fingerprint]bool, removed func(p
 		m.Written = slices.DeleteFunc(m.Written, func(v fingerprint) bool { return v == o.Fingerprint })
 		return true
 	})
-}
-
-// release records that this machine intends to delete the named snapshots. It fails only if the stored state still needs one of
-// them, so a machine without a usable state folder can delete too.
-func (st *LocalState) release(names []pack.Name) error {
-	needed := func(o KnownSnapshot) bool { return o.Needed && slices.Contains(names, o.Name) }
-	err := st.update(func(m *machineState) {
-		for i, o := range m.Known {
-			if needed(o) {
-				m.Known[i].Needed = false
-			}
-		}
-	})
-	st.view(func(m *machineState) {
-		if !slices.ContainsFunc(m.Known, needed) {
-			err = nil
-		}
-	})
-	return err
 }
 
 // DeletedByOthers returns the IDs of this machine's snapshots that another machine has deleted, and when such a deletion was

@@ -4,12 +4,10 @@ package snapshot_test
 
 import (
 	"context"
-	"errors"
 	"io"
 	"os"
 	"path/filepath"
 	"slices"
-	"syscall"
 	"testing"
 	"time"
 
@@ -149,8 +147,7 @@ func TestMachineIDs(t *testing.T) {
 	}
 }
 
-// Backups also work without a cache and a state folder, or if the disk that contains them is full. Deletions wait, because the machine
-// would later blame them on someone else.
+// Backups and deletions also work without a cache and a state folder, or if the disk that contains them is full.
 func TestFullHome(t *testing.T) {
 	if !testuser.Isolate(t) {
 		return
@@ -177,13 +174,11 @@ func TestFullHome(t *testing.T) {
 	}
 	f.VerifyRestore(f.Src)
 
-	oldest := snapshot.ForgetOptions{IDs: []string{first.ID}}
-	if _, err := f.Repo.Forget(t.Context(), oldest); !errors.Is(err, syscall.ENOSPC) {
-		t.Errorf("forgetting with a full disk: got %v, want ENOSPC", err)
-	}
+	_, err = f.Repo.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{first.ID}})
+	must(t, err)
 	must(t, junk.Truncate(0))
 	must(t, junk.Close())
-	_, err = f.Reopen().Forget(t.Context(), oldest)
+	_, err = f.Reopen().Snapshots(t.Context())
 	must(t, err)
 	if ids, _ := f.Repo.DeletedByOthers(); len(ids) > 0 {
 		t.Errorf("another machine is said to have deleted %v", ids)
