@@ -468,7 +468,8 @@ func recoverContainer(
 	}
 
 	r := &recoveryRun{From: containerHost, NoFiles: true}
-	search, err := r.openTargets(ctx, s, used, []seal.Key{c.key}, time.Time{})
+	s.ShowStatus("Opening your backups")
+	search, err := recovery.Find(ctx, s.ConfigFile, &config.Settings{Targets: used}, []seal.Key{c.key}, time.Time{})
 	if err != nil {
 		return err
 	}
@@ -536,8 +537,7 @@ func (r *recoveryRun) postponeFolders(ctx context.Context, s *op.Session, plan *
 		return nil
 	}
 	s.Tell(ask.Warning, "The watched folders were not restored.", advice.Do("To see how to get missing files", action.ShowStatus))
-	const stolen = false
-	_, err := r.restoreFolders(ctx, s, plan, stolen)
+	_, err := r.restoreFolders(ctx, s, plan, trust{})
 	return err
 }
 

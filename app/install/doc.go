@@ -9,9 +9,9 @@
 //
 // A recovery has two phases:
 //
-//  1. searchBackups (recoveropen.go) finds the target, obtains the key, opens the repositories and selects the machine.
-//     Each of these is an [ask.Step], which runs again if the user goes back. Read-only sessions share this phase, so
-//     add a step here only if it is needed to open the backups.
+//  1. searchBackups (recoversearch.go) finds the target, obtains the key, decides which backups can be trusted
+//     (recovertrust.go), opens them and selects the machine. Each of these is an [ask.Step], which runs again if the user
+//     goes back. Read-only sessions share this phase, so add a step here only if it is needed to open the backups.
 //  2. replaceMachine (recover.go) is where most new steps belong. It starts a [recovery.Takeover], which reads the old
 //     machine's settings from the backup, restores the files, and finishes the takeover, which writes the settings file.
 //     resumeAfterRecovery then replaces a stolen key, starts the service and lists what remains for the user to do.

@@ -66,7 +66,7 @@ func (r *recoveryRun) openReadOnly(ctx context.Context, s *op.Session, command a
 
 		noteUnknownSettings(s, plan.UnknownSettings)
 		m = plan.Machine
-		m.ReadOnly.Gaps = slices.Concat(questions.gaps, plan.Gaps, old.unopenedGaps(plan))
+		m.ReadOnly.Gaps = slices.Concat(questions.gaps, plan.Gaps, old.trusted.gaps(plan))
 		m.ReadOnly.Options = r.options()
 		return nil
 	})
