@@ -120,9 +120,9 @@ func (w *s3Worker) multipart(ctx context.Context, c *minio.Core, key, data strin
 	return err
 }
 
-// TestEndpointKilled: the service is killed at random moments, the backend executes requests late, and the objects move
-// to another target and key. No acknowledged write may be lost, no deleted object may return, no object may be
-// incomplete, and nothing may be left behind.
+// TestEndpointKilled: the service is killed at random moments, the backend executes requests late, the cache is damaged,
+// and the objects move to another target and key. No acknowledged write may be lost, no deleted object may return, no
+// object may be incomplete, and nothing may be left behind.
 func TestEndpointKilled(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
@@ -130,9 +130,15 @@ func TestEndpointKilled(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := newEndpointChaos(t, start(t))
+			stopHarm := c.harmCache()
 			c.runUntil(*operations / 2)
+			c.changeCache(largeCache)
 			c.move()
 			c.runUntil(*operations)
+			if stopHarm() == 0 {
+				t.Error("the gateway has cached nothing")
+			}
+			c.changeCache(0)
 			c.checkTargetFiles()
 			t.Logf("%d kills, %d of them during the move; %d late requests; %d acknowledged writes; %v",
 				c.kills, c.moveKills, c.up.late.count(), acknowledged(c.workers), counted(c.workers))
@@ -156,6 +162,7 @@ type endpointChaos struct {
 func newEndpointChaos(t *testing.T, up delayingBackend) *endpointChaos {
 	c := &endpointChaos{machine: newMachine(t, up.env...), t: t, up: up, rng: rand.New(rand.NewPCG(*seed, 99))}
 	c.setUpS3(up.address + "/first")
+	c.setCacheSize(tinyCache)
 	c.service, c.client = c.serveS3("chaos")
 	for i := range 4 {
 		c.workers = append(c.workers, &s3Worker{
@@ -164,6 +171,15 @@ func newEndpointChaos(t *testing.T, up delayingBackend) *endpointChaos {
 		})
 	}
 	return c
+}
+
+// largeCache also keeps the uploads in parts.
+const largeCache = 256 << 20
+
+func (c *endpointChaos) changeCache(size config.Size) {
+	c.service.Kill()
+	c.setCacheSize(size)
+	c.service, _ = c.serveS3("chaos")
 }
 
 // round lets the workers and the late requests run for some time. Then it kills the service, and starts it again.

@@ -19,6 +19,7 @@ import (
 	"coffer/test/need"
 	"coffer/test/testminio"
 	"coffer/test/testssh"
+	"coffer/test/testuser"
 )
 
 // delayingBackend is a backend that executes some requests of the S3 gateway late. It has room for several targets.
@@ -204,6 +205,7 @@ func TestDelayedRequest(t *testing.T) {
 	front := newDelayingProxy(t, server.Endpoint, 1000)
 	m := newMachine(t, server.Env()...)
 	m.setUpS3(front.URL + "/backups")
+	m.setCacheSize(0)
 	_, c := m.serveS3("bucket")
 
 	// Their results do not matter, because the gateway may repeat the request.
@@ -212,6 +214,7 @@ func TestDelayedRequest(t *testing.T) {
 		"deletion": func() { _ = removeObject(t, c, "bucket", "state") },
 	} {
 		must(t, putObject(t, c, "bucket", "state", "state 0"))
+		testuser.Eventually(t, "the replaced files are gone", func() bool { return len(objectFiles(server.Dir)) == 2 })
 		front.mu.Lock()
 		front.seen = 0
 		front.mu.Unlock()
@@ -223,8 +226,8 @@ func TestDelayedRequest(t *testing.T) {
 		if got, err := getObject(t, c, "bucket", "state"); got != "state 2" {
 			t.Errorf("after the late %s: %q, %v", name, got, err)
 		}
+		m.Must("coffer", "check")
 	}
-	m.Must("coffer", "check")
 	if files := objectFiles(server.Dir); front.count() != 2 || len(files) != 2 {
 		t.Errorf("after %d late requests, the storage has %v", front.count(), files)
 	}

@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"os"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -31,13 +32,15 @@ const (
 	callsPerRound     = 200 // that the gateway in charge must answer
 )
 
-// TestEndpointLinearizable: clients keep using two gateways with one target, while these are killed and replace each other.
-// All answers together must be ones that a single server could have given, handling one call at a time.
+// TestEndpointLinearizable: clients keep using two gateways with one target, while these are killed, lose their indexes and
+// replace each other. Their caches are tiny, and keep being damaged. All answers together must be ones that a single server could
+// have given, handling one call at a time.
 func TestEndpointLinearizable(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
 	active, standby := startRivals(t)
 	h := newHistory()
+	stopFirst, stopSecond := active.harmCache(), standby.harmCache()
 
 	// Each round has new keys, and keeps those of the previous round.
 	var round atomic.Int64
@@ -57,10 +60,10 @@ func TestEndpointLinearizable(t *testing.T) {
 		round.Add(1)
 	}
 	for n := 0; n < *takeovers && !t.Failed(); n++ {
-		for range 2 {
-			work()
-			active.restart()
-		}
+		work()
+		active.restart()
+		work()
+		active.loseIndex()
 		work()
 
 		// The old gateway is either cut off from the target, or left running, or killed.
@@ -80,7 +83,7 @@ func TestEndpointLinearizable(t *testing.T) {
 		testuser.Eventually(t, "calls to the old gateway", func() bool { return old.tried.Load() >= goal })
 		old.cutOff.Store(false)
 		if old.service.Exited() {
-			old.restart()
+			old.loseIndex()
 		}
 		work()
 		active.restart()
@@ -89,7 +92,12 @@ func TestEndpointLinearizable(t *testing.T) {
 	stop()
 	clients.Wait()
 
-	// No later fault may have changed the keys of earlier rounds.
+	if stopFirst() == 0 || stopSecond() == 0 {
+		t.Error("a gateway has cached nothing")
+	}
+
+	// No later fault may have changed the keys of earlier rounds at the target.
+	must(t, os.RemoveAll(active.cacheDir()))
 	for _, key := range keysOfRounds(0, round.Load()+1) {
 		_, err := h.do(t.Context(), 2*clientsPerGateway, active.client, s3Call{kind: callGet, key: key})
 		must(t, err)
@@ -123,6 +131,7 @@ func startRivals(t *testing.T) (active, standby *rival) {
 	server.Bucket(t, "backups")
 	active = &rival{machine: newMachine(t, server.Env()...)}
 	active.setUpS3(active.route(server) + "/backups")
+	active.setCacheSize(tinyCache)
 	active.Must("coffer", "backup")
 	var client *minio.Client
 	active.service, client = active.serveS3(historyBucket)
@@ -131,6 +140,7 @@ func startRivals(t *testing.T) (active, standby *rival) {
 	standby = &rival{machine: newMachine(t, server.Env()...)}
 	standby.Must("coffer", "recover", "--yes", "--no-files", "--target", standby.route(server)+"/backups", "--paper-key", active.Path("key"))
 	must(t, config.SetS3Listen(standby.Path("coffer.toml"), testuser.FreeAddress(t)))
+	standby.setCacheSize(tinyCache)
 	standby.service = standby.Start("cofferd")
 	standby.waitForService()
 	standby.client = minio.Core{Client: standby.s3Client()}
@@ -156,5 +166,12 @@ func (r *rival) route(server *testminio.Server) string {
 // restart kills the service, and starts it again.
 func (r *rival) restart() {
 	r.service.Kill()
+	r.service = r.Start("cofferd")
+}
+
+// loseIndex is like restart, but the gateway then has to take its objects over as a new machine does.
+func (r *rival) loseIndex() {
+	r.service.Kill()
+	must(r.T, os.RemoveAll(r.Path(".local/state/coffer/s3/index")))
 	r.service = r.Start("cofferd")
 }
