@@ -9,6 +9,12 @@ import (
 	"coffer/upstream"
 )
 
+// beforeAnswer is a [background] that refuses all tasks, so that tests can count files and requests as soon as a write returns.
+type beforeAnswer struct{}
+
+func (beforeAnswer) tryGo(func()) bool { return false }
+func (beforeAnswer) wait()             {}
+
 // postponed is a [background] whose tasks run only when a test says so. A crash forgets them.
 type postponed struct{ tasks []func() }
 
@@ -50,6 +56,7 @@ func TestOverwriteAnswersBeforeDeleting(t *testing.T) {
 	s.bucket("bucket", "")
 	s.must(s.put("key", []byte("old")))
 
+	s.background = newGoroutines()
 	proceed := make(chan struct{})
 	s.faults.Add(faulty.Fault{Op: faulty.Delete, Until: proceed})
 	for range 2 {

@@ -59,6 +59,7 @@ func newStore(t *testing.T) *testStore {
 	}
 	s := &testStore{t: t, faults: faulty.New(folder)}
 	s.config = Config{Backend: s.faults, Keys: seal.NewKey().Keys(seal.NewID()), Dir: filepath.Join(dir, "state"), Log: zap.NewNop()}
+	s.config.background = beforeAnswer{}
 	s.open()
 	t.Cleanup(func() { s.Close() })
 	return s
@@ -111,7 +112,6 @@ func (s *testStore) put(key string, data []byte) error {
 		return err
 	}
 	_, err := s.Put(s.t.Context(), w, content(data))
-	s.AwaitDeletions()
 	return err
 }
 
