@@ -51,12 +51,17 @@ func startTargets(t *testing.T, roundTrip time.Duration, names ...string) (*test
 	return server, targets
 }
 
+// storage returns the bucket of MinIO in which o keeps its files.
+func (o *target) storage() string { return "behind-" + o.name }
+
 // start starts the program that o.name stands for, which reaches server at endpoint.
 func (o *target) start(server *testminio.Server, endpoint string) {
-	server.Bucket(o.machine.T, o.name)
+	server.Bucket(o.machine.T, o.storage())
 	switch o.name {
 	case "minio":
-		o.URL, o.Access, o.Secret, o.process = endpoint, server.Access, server.Secret, server.Process
+		o.URL = endpoint
+		o.Access, o.Secret = server.Access, server.Secret
+		o.process = server.Process
 	case "rclone":
 		o.startRclone(endpoint)
 	case "rclone-vfs":
@@ -75,7 +80,7 @@ func (o *target) start(server *testminio.Server, endpoint string) {
 
 func (o *target) startCoffer(endpoint string) {
 	m := o.machine
-	m.SetUp(endpoint + "/" + o.name)
+	m.SetUp(endpoint + "/" + o.storage())
 	o.command = []string{"cofferd"}
 	o.process = m.Start("cofferd")
 	m.WaitForOutput(0, "The S3 gateway is on", "coffer", "s3", "on", "--listen", testuser.FreeAddress(m.T))
@@ -89,8 +94,9 @@ func (o *target) startRclone(endpoint string, options ...string) {
 	m.Write("rclone.conf", fmt.Sprintf(
 		"[minio]\ntype = s3\nprovider = Minio\nenv_auth = true\nendpoint = %s\n\n[crypt]\ntype = crypt\n"+
 			"remote = minio:%s\npassword = %s",
-		endpoint, o.name, m.Must(program, "obscure", "bench")))
-	o.URL, o.Access, o.Secret = "http://"+address, "bench", "benchsecret"
+		endpoint, o.storage(), m.Must(program, "obscure", "bench")))
+	o.URL = "http://" + address
+	o.Access, o.Secret = "bench", "benchsecret"
 	o.command = append([]string{
 		program, "--config", "rclone.conf", "--cache-dir", rcloneCache, "serve", "s3", "crypt:", "--addr", address,
 		"--auth-key", o.Access + "," + o.Secret,
