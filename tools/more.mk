@@ -176,6 +176,11 @@ bench-retention: ## the space and time that 30 days of hourly snapshots cost (AR
 bench-history: ## CPU time, requests and bytes with 40 and 1,500 snapshots of a mail folder (ARGS="-coffer /path/to/coffer" measures another build)
 	go run ./test/bench/history $(ARGS)
 
+.PHONY: bench-commands
+bench-commands: ## imports, copies, checks, find, mount, purge and more against restic, 20 ms from the target (ARGS="-sizes small")
+	@.ci/need fuse3 rclone
+	go run ./test/bench/commands $(ARGS)
+
 .PHONY: bench-web
 bench-web: ## the time for the web UI's pages with 200,000 files and 720 snapshots (ARGS="-web.keep DIR" reuses the history)
 	go test -timeout 0 -run '^$$' -bench Pages -benchtime 3s ./app/web -args $(ARGS)
