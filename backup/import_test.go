@@ -69,6 +69,7 @@ func TestImportResticS3(t *testing.T) {
 	}
 	files := backup.ResticBackend(backend)
 	mem, most := f.Backend, 0
+	dataStored := false
 	for n := int64(8); ; n += 2 { // in small steps, so that several runs are needed
 		d := &backuptest.CrashingBackend{Backend: mem}
 		f.Config.Backend = d
@@ -82,6 +83,12 @@ func TestImportResticS3(t *testing.T) {
 		}
 		if !errors.Is(err, upstream.ErrUnavailable) || n > 1000 {
 			t.Fatal(err)
+		}
+
+		// Once the data is stored, few requests remain. Start over, so that a run fails among the snapshots too.
+		if !dataStored && f.Count(backuptest.IndexDir) > 0 {
+			dataStored = true
+			n = 2
 		}
 	}
 	f.Config.Backend = mem
