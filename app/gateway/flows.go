@@ -10,11 +10,13 @@ import (
 	"strconv"
 
 	"coffer/app/op"
+	"coffer/daemon"
 	"coffer/daemon/service"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/ask"
 	"coffer/internal/config"
+	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/machine"
 )
@@ -105,7 +107,7 @@ func askAddress(ctx context.Context, s *op.Session) (string, error) {
 			return errors.New("enter a number from 1024 to 65535")
 		}
 		if service.PortIsTaken(ctx, address(port)) {
-			return errors.New("another program is using this port, so choose a different one")
+			return fmt.Errorf("another program is using port %s, so choose a different one", cmp.Or(port, usual))
 		}
 		return nil
 	}
@@ -147,6 +149,12 @@ func addBucketFlow(ctx context.Context, s *op.Session, m *machine.Machine) error
 			return err
 		}},
 		ask.Step{Run: func(ctx context.Context) (err error) {
+			if m, err = awaitBuckets(ctx, s, m); err != nil {
+				return err
+			}
+			if err := checkNewBucket(ctx, m, name); err != nil {
+				return err
+			}
 			backup, err = askBackup(ctx, s, m, name)
 			return err
 		}},
@@ -168,16 +176,38 @@ func addBucketFlow(ctx context.Context, s *op.Session, m *machine.Machine) error
 
 // checkNewBucket returns an error if name is invalid or in use. A bucket whose creation was interrupted may be added again.
 func checkNewBucket(ctx context.Context, m *machine.Machine, name string) error {
-	hasKey, err := hasBucketKey(&m.Settings.S3, name)
-	if err != nil || !hasKey {
+	exists, err := bucketExists(ctx, m, name)
+	if err != nil {
 		return err
 	}
-
-	exists, err := bucketExists(ctx, m, name)
 	if exists {
-		return fmt.Errorf("the bucket %q already exists", name)
+		return errhint.With(fmt.Errorf("the bucket %q already exists", name),
+			"Choose another name. To give an app access to this bucket, open it under Buckets and add an access key.")
 	}
+	_, err = hasBucketKey(&m.Settings.S3, name)
 	return err
+}
+
+// awaitBuckets makes sure that the gateway is on and working, because it does not know its buckets before. It returns the
+// machine with the new configuration.
+func awaitBuckets(ctx context.Context, s *op.Session, m *machine.Machine) (*machine.Machine, error) {
+	status, err := service.NewClient(m.Settings.Control).Status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if health := status.EndpointHealth; health != nil && health.State == daemon.EndpointWorking {
+		return m, nil
+	}
+
+	s.ShowStatus("Testing the S3 gateway")
+	const listen, takeOver = "", false
+	if err := Prepare(ctx, s, m, listen, takeOver); err != nil {
+		return nil, err
+	}
+	if m, err = s.OpenToWrite(); err != nil {
+		return nil, err
+	}
+	return m, Verify(ctx, s, m)
 }
 
 // askBackup asks whether to back up a new bucket, and returns "yes" or "no".
@@ -189,9 +219,9 @@ func askBackup(ctx context.Context, s *op.Session, m *machine.Machine, name stri
 			others = append(others, strconv.Quote(t.Name))
 		}
 	}
-	cost := "The bucket takes about twice the space on " + strconv.Quote(home)
+	cost := "The bucket takes twice the space on " + strconv.Quote(home) + ", plus the deleted objects that backups keep"
 	if len(others) > 0 {
-		cost += ", and is copied to " + human.And(others) + " too"
+		cost += ". It is copied to " + human.And(others) + " too"
 	}
 
 	return s.Pick(ctx, fmt.Sprintf("Back up %s as well?", name),

@@ -1,11 +1,13 @@
 package web
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"coffer/app/gateway"
@@ -16,6 +18,7 @@ import (
 	"coffer/internal/human"
 	"coffer/internal/problem"
 	"coffer/machine"
+	"coffer/machine/catalog"
 )
 
 // gatewayView is the data of the Buckets page, and of the gateway's entry on the overview.
@@ -26,6 +29,7 @@ type gatewayView struct {
 	Settings *config.Settings
 	Problems problem.List // those of the gateway, the worst first
 	Buckets  []bucketView
+	Missing  []bucketView // have a backup or an access key, but do not exist
 	Traffic  trafficView
 
 	Place      targetView // where the objects are stored
@@ -57,9 +61,38 @@ func (w *Web) gateway(st daemon.Status) gatewayView {
 	return v
 }
 
+// gatewayWithMissing is like [Web.gateway], but also finds the buckets that have backups or access keys and do not exist,
+// usually because a client has deleted them. Since that ends their backups, only the cached snapshots know of them.
+func (w *Web) gatewayWithMissing(ctx context.Context, st daemon.Status) gatewayView {
+	v := w.gateway(st)
+	if v.EndpointHealth == nil || v.State != daemon.EndpointWorking || !v.Counted {
+		return v
+	}
+
+	add := func(b bucketView) {
+		same := func(other bucketView) bool { return other.Name == b.Name }
+		if machine.CheckBucketName(b.Name) == nil && !slices.ContainsFunc(v.Buckets, same) && !slices.ContainsFunc(v.Missing, same) {
+			b.Missing = true
+			v.Missing = append(v.Missing, b)
+		}
+	}
+	for _, s := range catalog.CachedSnapshots(ctx, w.config.Machine(), catalog.Query{}) {
+		// A bucket is emptied before it is deleted, so its last backups may have nothing to restore.
+		if name, ok := strings.CutPrefix(s.Source, config.BucketsDir+"/"); ok && s.Stats.Files > 0 && catalog.InBucket(s.Source) {
+			add(bucketView{Name: name, Backup: daemon.FolderStatus{Name: s.Source, Saved: s.Time}, Snapshot: s.ID})
+		}
+	}
+	for _, k := range v.Settings.S3.Keys {
+		for _, name := range k.Buckets {
+			add(bucketView{Name: name})
+		}
+	}
+	return v
+}
+
 // buckets shows the state of the S3 gateway, its buckets and its traffic.
-func (w *Web) buckets(*http.Request) (page, error) {
-	return page{Name: "buckets", Title: "Buckets", Live: true, Body: w.gateway(w.config.Status())}, nil
+func (w *Web) buckets(r *http.Request) (page, error) {
+	return page{Name: "buckets", Title: "Buckets", Live: true, Body: w.gatewayWithMissing(r.Context(), w.config.Status())}, nil
 }
 
 // verdict is the headline of the Buckets or the Password page.
@@ -167,8 +200,10 @@ func (v gatewayView) BackupBytes() (sum int64) {
 // bucketView is a bucket and its backup.
 type bucketView struct {
 	daemon.BucketStatus
-	Backup      daemon.FolderStatus // zero unless BackedUp is set
+	Backup      daemon.FolderStatus // zero unless BackedUp or Snapshot is set
 	BackupFails bool
+	Missing     bool   // see [gatewayView]
+	Snapshot    string // if Missing: the ID of its newest backup with objects, or ""
 }
 
 func newBucketView(b daemon.BucketStatus, settings *config.Settings, st daemon.Status) bucketView {
@@ -188,11 +223,16 @@ func newBucketView(b daemon.BucketStatus, settings *config.Settings, st daemon.S
 	return v
 }
 
+// RestoreLink returns the URL that previews putting back the objects of the newest backup.
+func (v bucketView) RestoreLink() string { return previewLink(v.Backup.Name, v.Snapshot, modeMissing) }
+
 // bucketPage is the data of the page about one bucket.
 type bucketPage struct {
 	bucketView
 	Gateway gatewayView
-	Keys    []keyView // those that may use it, with the best one for its connection settings first
+	Keys    []keyView // those that may use it
+	Key     keyView   // the one whose connection settings are shown
+	Refused int64     // requests since the gateway has started
 	Client  string    // whose settings are shown: "aws", "rclone", or "" for any app
 	Places  []string  // the quoted names of all targets
 	Root    bool      // the service runs as root
@@ -210,26 +250,31 @@ func (k keyView) Shared(bucket string) bool { return !slices.Equal(k.Buckets, []
 // bucket shows how to connect to a bucket, its access keys and its backup.
 func (w *Web) bucket(r *http.Request) (page, error) {
 	st := w.config.Status()
-	g := w.gateway(st)
-	i := slices.IndexFunc(g.Buckets, func(b bucketView) bool { return b.Name == r.FormValue("name") })
+	g := w.gatewayWithMissing(r.Context(), st)
+	all := slices.Concat(g.Buckets, g.Missing)
+	i := slices.IndexFunc(all, func(b bucketView) bool { return b.Name == r.FormValue("name") })
 	if i < 0 {
 		// The gateway lists no buckets while its index is closed, and their page says why.
 		return w.buckets(r)
 	}
 
-	v := bucketPage{bucketView: g.Buckets[i], Gateway: g, Client: r.FormValue("client"), Root: w.config.User == 0}
+	v := bucketPage{bucketView: all[i], Gateway: g, Client: r.FormValue("client"), Root: w.config.User == 0}
 	for _, t := range st.Targets {
 		v.Places = append(v.Places, strconv.Quote(t.Name))
 	}
 	for _, k := range gateway.KeysOf(&g.Settings.S3, v.Name) {
 		v.Keys = append(v.Keys, keyView{k, g.Traffic.LastUsed[k.AccessKey]})
 	}
+	if len(v.Keys) > 0 { // the first one is the best for an app
+		v.Key = v.Keys[max(0, slices.IndexFunc(v.Keys, func(k keyView) bool { return k.AccessKey == r.FormValue("key") }))]
+	}
+	v.Refused = g.Traffic.Refused[v.Name]
 	return page{Name: "bucket", Title: v.Name, Live: true, Body: v}, nil
 }
 
-// EnvCommand returns the command that prints the first access key as shell variables.
+// EnvCommand returns the command that prints the chosen access key as shell variables.
 func (v bucketPage) EnvCommand() string {
-	show := action.ShowAccessKey.For(v.Keys[0].AccessKey)
+	show := action.ShowAccessKey.For(v.Key.AccessKey)
 	if v.Root {
 		show = show.AsRoot()
 	}

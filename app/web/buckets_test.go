@@ -345,6 +345,8 @@ func TestBucketsInChromium(t *testing.T) {
 		t.Errorf("a key that may only read has deleted an object: %s", out)
 	}
 
+	b.open("/buckets/bucket?name=letters")
+	p.waitForScreen("", "for this bucket were refused")
 	p.goTo("Back up this bucket")
 	p.keys("\r")
 	p.wait(`document.querySelector("#backup[aria-checked=false]")`)

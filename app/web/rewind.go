@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"coffer/backup/report"
@@ -66,6 +67,12 @@ func (w *Web) sourceOf(p backupPath) string {
 		if _, inside := config.Within(f.Path, p.absolute()); inside && len(f.Command) == 0 && len(f.Path) > len(innermost.Path) {
 			innermost = f
 		}
+	}
+
+	// The deletion of a bucket ends its backups, but a restore creates it again.
+	if innermost.Name == "" && catalog.InBucket(p.Path) {
+		bucket, _, _ := strings.Cut(strings.TrimPrefix(p.Path, config.BucketsDir+"/"), "/")
+		return config.BucketsDir + "/" + bucket
 	}
 	return innermost.Name
 }

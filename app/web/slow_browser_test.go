@@ -15,6 +15,7 @@ import (
 	"coffer/test/testaxe"
 	"coffer/test/testfiles"
 	"coffer/test/testminio"
+	"coffer/test/testuser"
 )
 
 // line is the network between a machine and its storage.
@@ -103,11 +104,15 @@ func TestSlowStorageInChromium(t *testing.T) {
 	b.wait(`[...document.querySelectorAll(".log li")].some((e) => e.querySelector(".bad") && e.innerText.includes("did not finish"))`)
 
 	// The overview knows what Files has found out.
+	network.cut.Store(nil)
 	c.Must("coffer", "backup")
 	network.cut.Store(new("/"))
-	b.wait(`(fetch(root + "/files"), document.querySelector("#pulse").innerText.includes("Waiting"))`)
-	b.open("/files")
+	testuser.Eventually(t, "an outage", func() bool { // a recent answer is reused
+		b.open("/files")
+		return b.value(`document.getElementById("away")?.innerText ?? ""`) != ""
+	})
 	b.waitForText("It is offline")
+	b.review("files-offline")
 	b.open("/")
 	b.waitForText(`"cloud" is offline`)
 	b.review("overview-offline")
@@ -129,6 +134,7 @@ func TestSlowStorageInChromium(t *testing.T) {
 	silent.latency.Store(int64(time.Hour))
 	b.open("/settings")
 	b.press(`[value="target add"]`)
+	b.click(".fold summary")
 	b.click(`[value="bucket"]`)
 	b.click(`[value="other"]`)
 	b.wait(`document.readyState === "complete" && document.querySelector("#field-2")`)

@@ -19,6 +19,7 @@ func (v trafficView) Total() (sum daemon.TrafficHour) {
 	for _, h := range v.Hours {
 		sum.Requests += h.Requests
 		sum.Failed += h.Failed
+		sum.Refused += h.Refused
 		sum.Received += h.Received
 		sum.Sent += h.Sent
 		sum.CacheHits += h.CacheHits

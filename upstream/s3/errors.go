@@ -108,7 +108,12 @@ func unreachable(err error) error {
 	for errors.Unwrap(reason) != nil {
 		reason = errors.Unwrap(reason)
 	}
-	err = errhint.Reword(errors.Join(upstream.ErrUnavailable, err), fmt.Sprintf("%s (%v)", text, reason))
+
+	// For a closed connection, minio-go replaces the reason with a sentence about the request.
+	if !strings.Contains(reason.Error(), "://") {
+		text = fmt.Sprintf("%s (%v)", text, reason)
+	}
+	err = errhint.Reword(errors.Join(upstream.ErrUnavailable, err), text)
 	return errhint.With(err, "Check the network and the address, and that the server is running. Then try again.")
 }
 
