@@ -245,7 +245,7 @@ func Claim(ctx context.Context, s *op.Session, m *machine.Machine, takeOver bool
 func Disable(ctx context.Context, s *op.Session, m *machine.Machine, yes bool) error {
 	s3 := &m.Settings.S3
 	if !yes && len(s3.Keys) > 0 {
-		if err := confirmS3Off(ctx, s, s3); err != nil {
+		if err := confirmS3Off(ctx, s, m.Settings); err != nil {
 			return err
 		}
 	}
@@ -285,9 +285,9 @@ func Disable(ctx context.Context, s *op.Session, m *machine.Machine, yes bool) e
 }
 
 // confirmS3Off returns nil if the user wants to delete all access keys.
-func confirmS3Off(ctx context.Context, s *op.Session, s3 *config.S3) error {
+func confirmS3Off(ctx context.Context, s *op.Session, settings *config.Settings) error {
 	var names []string
-	for _, k := range s3.Keys {
+	for _, k := range settings.S3.Keys {
 		names = append(names, k.AccessKey)
 	}
 	keys := describeKeys(names)
@@ -296,6 +296,11 @@ func confirmS3Off(ctx context.Context, s *op.Session, s3 *config.S3) error {
 	}
 
 	s.Note("This deletes %s. To use the gateway again, your S3 clients will need new secrets.", keys)
+	for _, f := range settings.Folders {
+		if f.Bucket != "" {
+			s.Note("The backups of the bucket %q stop too. Those that you have are kept.", f.Bucket)
+		}
+	}
 	sure, err := s.ConfirmRisky(ctx, "Turn it off", "Keep it on", "Turn the S3 gateway off?")
 	if err == nil && !sure {
 		return errors.New("nothing was changed")

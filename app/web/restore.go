@@ -54,7 +54,10 @@ func (w *Web) restorePicked(r *http.Request) error {
 
 // describe fills in what the pages say about the picked items.
 func (run *restoreRun) describe(all []version) {
-	run.Path, run.Time, run.Items = all[0].backupPath, all[0].Time, len(all)
+	run.Path = all[0].backupPath
+	run.Time = all[0].Time
+	run.Items = len(all)
+
 	var picked []*item
 	for _, v := range all {
 		i := item{backupPath: v.backupPath, Entry: v.Entry, Saved: v.Time}
@@ -186,7 +189,8 @@ func (w *Web) runRestore(ctx context.Context, o catalog.RestoreOptions, find fin
 	switch {
 	case errors.Is(context.Cause(ctx), errStopped) && (err != nil || summary.Failed > 0):
 		// The gaps would only list what the cancellation has interrupted.
-		final.Stopped, final.Failure, final.Total.Gaps, final.Warnings = true, errStopped, nil, nil
+		final.Total.Gaps, final.Warnings = nil, nil
+		final.Stopped, final.Failure = true, errStopped
 	case isBlocked:
 		final.Failure = explainBlocked(blocked)
 	case err != nil:

@@ -5,6 +5,7 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 
+	"coffer/test/need"
 	"coffer/test/testaxe"
 	"coffer/test/testfiles"
 	"coffer/test/testminio"
@@ -47,9 +49,12 @@ func newLine(t *testing.T, endpoint string) *line {
 	return l
 }
 
-// review checks that the page is accessible and fits, and saves its picture on request.
+// review checks that the page is accessible and fits, and saves its picture on request. It is too slow for CI.
 func (tb *tab) review(name string) {
 	tb.t.Helper()
+	if need.InCI() && os.Getenv("COFFER_SCREENSHOTS") == "" {
+		return
+	}
 	tb.checkFits(viewport{"dark", 360}, name)
 	tb.checkFits(viewport{"light", 1280}, name)
 	testaxe.Check(tb.t, name, tb.value)

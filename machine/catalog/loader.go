@@ -186,7 +186,8 @@ func (l *Loader) finish(r *listingRequest, listing *Listing, err error, took tim
 	time.AfterFunc(ttl, func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		r.listing, r.expired, l.last = nil, true, nil
+		r.listing, r.expired = nil, true
+		l.last = nil
 	})
 }
 
