@@ -148,7 +148,7 @@ func TestAddBucket(t *testing.T) {
 
 	m.Start("cofferd")
 	m.waitForService()
-	m.WaitForOutput(0, `It is backed up to "disk" and "second"`, "coffer", "s3", "add", "photos")
+	m.WaitForOutput(0, `backed up to "disk" and "second"`, "coffer", "s3", "add", "photos")
 	c := s3Client(t, m.Must("coffer", "s3", "add", "photos", "--json"))
 	must(t, putObject(t, c, "photos", "cat", "a cat"))
 	m.Must("coffer", "s3", "add", "films")
