@@ -154,7 +154,9 @@ func TestGatewayVerdicts(t *testing.T) {
 		if green := strings.Contains(page, `data-state="ok"`); green != (state == "working" || state == "empty") {
 			t.Errorf("%s: green = %v", state, green)
 		}
-		if strings.Contains(page, "No buckets yet") != (state == "empty") {
+
+		// The access keys name buckets, but only a working gateway knows that they are missing.
+		if strings.Contains(page, "Does not exist") != (state == "empty") || strings.Contains(page, "No buckets yet") {
 			t.Errorf("%s: the page is wrong about having buckets", state)
 		}
 	}
