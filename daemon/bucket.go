@@ -15,6 +15,7 @@ type BucketStatus struct {
 	Name        string    `json:"name"`
 	BackedUp    bool      `json:"backed_up"`              // the settings have a backup for it
 	PublicReads bool      `json:"public_reads,omitempty"` // its owner allows clients to publish objects
+	ObjectLock  bool      `json:"object_lock,omitempty"`  // its clients can lock versions
 	Objects     Amount    `json:"objects"`                // the current versions, which are what a backup copies
 	OldVersions Amount    `json:"old_versions"`           // only in a versioned bucket
 	Uploads     Amount    `json:"unfinished_uploads"`     // multipart uploads that are neither completed nor aborted

@@ -64,7 +64,11 @@ func (t *Target) saveBucket(
 	}
 	defer source.Close()
 
+	done := t.Machine.expectExpired(f.Bucket, &o)
 	s, r, err := repo.Backup(ctx, o)
+	if err == nil && s != nil && !s.Incomplete {
+		done()
+	}
 	if errors.Is(err, report.ErrUnmounted) {
 		err = errhint.Advise(errhint.Reword(err, f.Path+" is unexpectedly empty"),
 			advice.Do("Get its objects back", action.Restore.For(f.Path)).

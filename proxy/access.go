@@ -13,7 +13,7 @@ import (
 type AccessKey struct {
 	*sign.Key
 	Buckets []string // allowed buckets; "*" at the end of a name matches any ending; empty allows all
-	Rights  string   // "read", or "write" (default): reads and writes
+	Rights  string   // "read", "write" (default): reads and writes, or "bypass"; see [AccessKey.mayBypass]
 }
 
 // NewAccessKey returns the access key with this ID and secret. buckets and rights are the fields of [AccessKey].

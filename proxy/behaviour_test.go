@@ -629,7 +629,6 @@ func TestNotImplemented(t *testing.T) {
 	for name, value := range map[string]string{
 		"X-Amz-Server-Side-Encryption": "aws:kms", "X-Amz-Server-Side-Encryption-Customer-Algorithm": "AES256",
 		"X-Amz-Acl": "public-read-write", "X-Amz-Grant-Read": "id=a",
-		"X-Amz-Object-Lock-Mode": "COMPLIANCE", "X-Amz-Object-Lock-Legal-Hold": "ON", "X-Amz-Bucket-Object-Lock-Enabled": "true",
 		"X-Amz-Write-Offset-Bytes": "5", "X-Amz-Expected-Bucket-Owner": "1234", "X-Amz-Source-Expected-Bucket-Owner": "1234",
 	} {
 		check(w.do(testRequest{method: "PUT", path: "/bucket/key", header: header(name, value)}), name)

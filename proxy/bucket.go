@@ -81,6 +81,9 @@ func (e *Endpoint) createBucket(w http.ResponseWriter, rq *request) error {
 	if err := s3.CheckBucketName(rq.bucket); err != nil {
 		return err
 	}
+	if err := checkRequestedLock(rq); err != nil {
+		return err
+	}
 	tags, err := encodeBucketTags(s3.Tagging{Set: in.Tags})
 	if err != nil {
 		return err

@@ -76,6 +76,7 @@ func (e *Endpoint) copyObject(w http.ResponseWriter, rq *request) error {
 		return err
 	}
 
+	setExpirationHeader(w.Header(), rq, o)
 	return writeXML(w, http.StatusOK, s3.CopyResult{
 		XMLName:      xmlName("CopyObjectResult"),
 		LastModified: s3.Timestamp(o.ModTime()),

@@ -16,7 +16,7 @@ const maxDeletes = 1000 // keys in one DeleteObjects
 // newDeletion describes the deletion of the given version of an object in the request's bucket, or of the object itself if
 // the version id is empty. The deletion fails if the precondition c is not met.
 func newDeletion(rq *request, key, id string, c s3.WriteCondition) objects.DeleteRequest {
-	d := objects.DeleteRequest{Bucket: rq.bucket, Key: key, ID: id}
+	d := objects.DeleteRequest{Bucket: rq.bucket, Key: key, ID: id, BypassGovernance: rq.bypassesGovernance()}
 	if c != (s3.WriteCondition{}) {
 		d.Check = func(o *index.Object) error {
 			return c.Check(&s3.Entity{ETag: o.ETag, Modified: o.ModTime(), Size: o.Size})

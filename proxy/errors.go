@@ -7,6 +7,7 @@ import (
 	"syscall"
 
 	"coffer/proxy/internal/index"
+	"coffer/proxy/internal/objectlock"
 	"coffer/proxy/internal/s3"
 	"coffer/proxy/objects"
 	"coffer/seal"
@@ -41,6 +42,11 @@ var errorMappings = []struct {
 	{objects.ErrBucketExists, s3.ErrBucketOwned},
 	{objects.ErrNotEmpty, s3.ErrBucketNotEmpty},
 	{objects.ErrVersioningEnabled, s3.ErrVersioningEnabled},
+	{objects.ErrNoObjectLock, errNoObjectLock},
+	{objects.ErrLockPermanent, s3.ErrBucketState.WithMessage("The bucket has Object Lock, so its versioning cannot be suspended.")},
+	{objectlock.ErrRetained, errRetained},
+	{objectlock.ErrHeld, errHeld},
+	{objects.ErrRulesTooLarge, s3.ErrInvalidRequest.WithMessage("The rules exceed the limit of %d KiB.", objects.MaxRulesSize>>10)},
 	{objects.ErrStateFull, errStateFull},
 	{objects.ErrEpochEnded, errOtherEndpoint},
 	{objects.ErrRebuilding, errRebuilding},

@@ -237,6 +237,9 @@ func setObjectHeaders(h http.Header, rq *request, v *objects.Version) {
 	h.Set("X-Amz-Server-Side-Encryption", "AES256")
 	h.Set("X-Amz-Storage-Class", storageClass(o.Headers))
 	setVersionHeader(h, v)
+	if !rq.query.Has("versionId") && !rq.public {
+		setExpirationHeader(h, rq, o)
+	}
 	if o.Lost {
 		h.Set(s3.LostHeader, "true")
 	}

@@ -179,6 +179,7 @@ func newObjectList(rq *request, l listRequest, page index.Page, withOwner bool) 
 		}
 		if rq.query.Get("metadata") == "true" {
 			entry.UserTags = o.Headers[s3.TagsAttribute]
+			entry.UserMetadata = s3.NewListedLock(o.Headers)
 		}
 		result.Contents = append(result.Contents, entry)
 	}

@@ -116,6 +116,7 @@ func (e *Endpoint) completeUpload(w http.ResponseWriter, rq *request) error {
 		return err
 	}
 
+	setExpirationHeader(w.Header(), rq, o)
 	return writeXML(w, http.StatusOK, s3.CompleteResult{
 		Location: e.location(rq), Bucket: rq.bucket, Key: rq.key, ETag: s3.Quote(o.ETag),
 		Checksum: s3.ChecksumXML(o.Checksum.Algo, o.Checksum.Value, o.Checksum.Type),

@@ -9,6 +9,7 @@ import (
 
 	"coffer/internal/serve"
 	"coffer/proxy/internal/index"
+	"coffer/proxy/internal/objectlock"
 	"coffer/proxy/internal/s3"
 	"coffer/proxy/objects"
 )
@@ -137,7 +138,9 @@ func findPublic(rq *request) (*objects.Version, error) {
 // web UI. The sandbox gives it an origin of its own and no scripts. A PDF cannot script its origin, and some viewers refuse to
 // run in a sandbox.
 func restrictPublicHeaders(h http.Header) {
-	h.Del("X-Amz-Tagging-Count")
+	for _, name := range []string{"X-Amz-Tagging-Count", objectlock.ModeHeader, objectlock.UntilHeader, objectlock.HoldHeader} {
+		h.Del(name)
+	}
 	if h.Get("Content-Type") != "application/pdf" {
 		h.Set("Content-Security-Policy", "sandbox")
 	}

@@ -3,6 +3,7 @@ package proxy
 import (
 	"net/http"
 	"strconv"
+	"time"
 
 	"coffer/proxy/internal/index"
 	"coffer/proxy/internal/s3"
@@ -35,6 +36,7 @@ func storeBody(h http.Header, rq *request) (*index.Object, error) {
 	h.Set("Etag", s3.Quote(o.ETag))
 	h.Set("X-Amz-Object-Size", strconv.FormatInt(o.Size, 10))
 	setChecksumHeaders(h, o)
+	setExpirationHeader(h, rq, o)
 	return o, nil
 }
 
@@ -50,7 +52,12 @@ func newWrite(rq *request) (*objects.Write, error) {
 		}
 	}
 
-	write := &objects.Write{Bucket: rq.bucket, Key: rq.key, Headers: attributes.Headers, Meta: attributes.Meta}
+	lock, err := s3.ReadLock(rq.Header, time.Now())
+	if err != nil {
+		return nil, err
+	}
+
+	write := &objects.Write{Bucket: rq.bucket, Key: rq.key, Headers: attributes.Headers, Meta: attributes.Meta, Lock: lock}
 	if condition := s3.ReadWriteCondition(rq.Header); condition != (s3.WriteCondition{}) {
 		write.IfAbsent = condition.IfAbsent()
 		write.Check = func(newest *index.Object) error { return condition.Check(entity(newest)) }

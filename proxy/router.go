@@ -86,6 +86,16 @@ var routes = map[string]*operation{
 	"GET " + onBucket + "?policyStatus":      readOp("GetBucketPolicyStatus", (*Endpoint).getPolicyStatus),
 	"GET " + onBucket + "?publicAccessBlock": readOp("GetPublicAccessBlock", (*Endpoint).getPublicAccessBlock),
 
+	"GET " + onBucket + "?lifecycle":    readOp("GetBucketLifecycleConfiguration", (*Endpoint).getLifecycle),
+	"PUT " + onBucket + "?lifecycle":    bodyOp("PutBucketLifecycleConfiguration", (*Endpoint).putLifecycle),
+	"DELETE " + onBucket + "?lifecycle": writeOp("DeleteBucketLifecycle", (*Endpoint).deleteLifecycle),
+	"GET " + onBucket + "?object-lock":  readOp("GetObjectLockConfiguration", (*Endpoint).getLockConfiguration),
+	"PUT " + onBucket + "?object-lock":  bodyOp("PutObjectLockConfiguration", (*Endpoint).putLockConfiguration),
+	"GET " + onObject + "?retention":    readOp("GetObjectRetention", (*Endpoint).getRetention),
+	"PUT " + onObject + "?retention":    bodyOp("PutObjectRetention", (*Endpoint).putRetention),
+	"GET " + onObject + "?legal-hold":   readOp("GetObjectLegalHold", (*Endpoint).getLegalHold),
+	"PUT " + onObject + "?legal-hold":   bodyOp("PutObjectLegalHold", (*Endpoint).putLegalHold),
+
 	"GET " + onBucket + "?accelerate":        fixedConfiguration("GetBucketAccelerateConfiguration", "AccelerateConfiguration", ""),
 	"GET " + onBucket + "?encryption":        fixedConfiguration("GetBucketEncryption", "ServerSideEncryptionConfiguration", defaultEncryption),
 	"GET " + onBucket + "?logging":           fixedConfiguration("GetBucketLogging", "BucketLoggingStatus", ""),

@@ -27,6 +27,7 @@ func (e *Endpoint) createUpload(w http.ResponseWriter, rq *request) error {
 
 	h := w.Header()
 	h.Set("X-Amz-Server-Side-Encryption", "AES256")
+	setAbortHeaders(h, rq, u)
 	if u.Algorithm != "" {
 		h.Set("X-Amz-Checksum-Algorithm", u.Algorithm)
 		h.Set("X-Amz-Checksum-Type", u.Type)
@@ -91,6 +92,8 @@ func (e *Endpoint) listParts(w http.ResponseWriter, rq *request) error {
 	}
 	parts = slices.DeleteFunc(parts, func(part index.UploadedPart) bool { return part.Number <= marker })
 	limit = min(limit, maxPageSize)
+
+	setAbortHeaders(w.Header(), rq, u)
 
 	// S3 writes "null" for an upload without a checksum.
 	out := s3.PartList{

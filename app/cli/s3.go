@@ -24,7 +24,7 @@ import (
 func (c *cli) s3Command() *cobra.Command {
 	var id, listen string
 	var key config.S3Key
-	var readOnly, containers, here, yes bool
+	var readOnly, bypass, containers, here, yes bool
 	on := &cobra.Command{
 		Use: "on", Short: "Turn on the S3 gateway",
 		Long: `Let S3 clients store encrypted objects on a target. The command first writes and reads a test
@@ -85,6 +85,8 @@ backed up, but their objects and existing backups are kept.`,
 			key.AccessKey = firstArg(args)
 			if readOnly {
 				key.Rights = "read"
+			} else if bypass {
+				key.Rights = "bypass"
 			}
 			added, err := gateway.AddAccessKey(ctx, c.session, m, key)
 			if added == nil {
@@ -96,6 +98,8 @@ backed up, but their objects and existing backups are kept.`,
 	add.Flags().StringArrayVar(&key.Buckets, "bucket", nil,
 		"limit the key to this `BUCKET`; a trailing * matches anything (repeatable; default all)")
 	add.Flags().BoolVar(&readOnly, "read-only", false, "allow only read access")
+	add.Flags().BoolVar(&bypass, "bypass-governance", false, "also allow bypassing governance retention and lifting legal holds")
+	add.MarkFlagsMutuallyExclusive("read-only", "bypass-governance")
 
 	listKeys := &cobra.Command{
 		Use:   "list",

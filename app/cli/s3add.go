@@ -18,7 +18,7 @@ import (
 )
 
 func (c *cli) s3AddCommand() *cobra.Command {
-	var backup, noBackup, public, noPublic bool
+	var backup, noBackup, public, noPublic, lock bool
 	var retention string
 	cmd := &cobra.Command{
 		Use:   "add NAME",
@@ -37,7 +37,10 @@ again to see the settings, or to turn the backup on or off. The bucket, its key 
 backups are kept. That also works for a bucket that an S3 client has created.
 
 Nothing in a bucket is public unless you allow it with --public-reads. Its clients can then publish
-objects with the ACL public-read or a bucket policy. --no-public-reads makes them all private again.`,
+objects with the ACL public-read or a bucket policy. --no-public-reads makes them all private again.
+
+--object-lock lets clients protect versions from deletion, and turns on versioning. It cannot be
+turned off again.`,
 		Example: "  coffer s3 add photos\n  coffer s3 add logs --retention 7d\n  coffer s3 add build-cache --no-backup",
 		Args:    argCount(1, 1),
 		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
@@ -47,7 +50,7 @@ objects with the ACL public-read or a bucket policy. --no-public-reads makes the
 			} else if noBackup {
 				choice = gateway.BackupOff
 			}
-			return c.s3Add(ctx, m, args[0], choice, retention, publicChoice(public, noPublic))
+			return c.s3Add(ctx, m, args[0], choice, retention, publicChoice(public, noPublic), lock)
 		}),
 	}
 	cmd.Flags().BoolVar(&backup, "backup", false, "back up the bucket (the default for a new one)")
@@ -57,6 +60,7 @@ objects with the ACL public-read or a bucket policy. --no-public-reads makes the
 	cmd.MarkFlagsMutuallyExclusive("retention", "no-backup")
 	cmd.Flags().BoolVar(&public, "public-reads", false, "let the bucket's clients publish objects for anyone to read")
 	cmd.Flags().BoolVar(&noPublic, "no-public-reads", false, "make all objects private (the default for a new bucket)")
+	cmd.Flags().BoolVar(&lock, "object-lock", false, "permanently turn on Object Lock and versioning")
 	cmd.MarkFlagsMutuallyExclusive("public-reads", "no-public-reads")
 	return cmd
 }
@@ -69,9 +73,11 @@ type s3AddResult struct {
 }
 
 // s3Add creates a bucket, and prints the settings that an S3 client needs to use it.
-func (c *cli) s3Add(ctx context.Context, m *machine.Machine, name string, backup gateway.BackupChoice, retention string, public *bool) error {
+func (c *cli) s3Add(
+	ctx context.Context, m *machine.Machine, name string, backup gateway.BackupChoice, retention string, public *bool, lock bool,
+) error {
 	// Changing only the public reads of an existing bucket neither creates a key nor prints a secret.
-	if public != nil && backup == gateway.BackupIfNew && retention == "" {
+	if public != nil && !lock && backup == gateway.BackupIfNew && retention == "" {
 		if _, err := gateway.Options(ctx, m, name); err == nil {
 			if err := c.s3SetPublicReads(ctx, m, name, public); err != nil {
 				return err
@@ -85,6 +91,9 @@ func (c *cli) s3Add(ctx context.Context, m *machine.Machine, name string, backup
 		return err
 	}
 	if err := c.s3SetPublicReads(ctx, m, name, public); err != nil {
+		return err
+	}
+	if err := c.s3TurnOnLock(ctx, m, name, lock); err != nil {
 		return err
 	}
 	if !gateway.HasOwnKey(&m.Settings.S3, name) {

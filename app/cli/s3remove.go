@@ -26,6 +26,7 @@ backups. With --yes, it revokes these keys and keeps the backups.`,
 	}
 	cmd.Flags().BoolVar(&o.KeepKeys, "keep-keys", false, "keep the access keys that are limited to this bucket")
 	cmd.Flags().BoolVar(&o.DeleteBackups, "delete-backups", false, "also delete the bucket's backups from all targets")
+	cmd.Flags().BoolVar(&o.IgnoreLocks, "ignore-locks", false, "also delete the versions that Object Lock protects")
 	cmd.Flags().BoolVar(&o.Yes, "yes", false, "do not ask for confirmation")
 	return cmd
 }

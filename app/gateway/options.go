@@ -20,6 +20,11 @@ func Options(ctx context.Context, m *machine.Machine, bucket string) (objects.Bu
 	return options, nil
 }
 
+// TurnOnObjectLock permanently gives a bucket Object Lock, and the versioning that it needs.
+func TurnOnObjectLock(ctx context.Context, m *machine.Machine, bucket string) error {
+	return ChangeOptions(ctx, m, bucket, func(o *objects.BucketOptions) { o.ObjectLock = true })
+}
+
 // ChangeOptions edits the options of a bucket, and returns once the service has stored them on the target. change receives a
 // shallow copy, so it must replace a slice or pointer instead of modifying what that refers to.
 func ChangeOptions(ctx context.Context, m *machine.Machine, bucket string, change func(*objects.BucketOptions)) error {

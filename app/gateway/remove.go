@@ -46,6 +46,7 @@ func Buckets(ctx context.Context, m *machine.Machine) (*daemon.EndpointHealth, e
 type RemoveOptions struct {
 	KeepKeys      bool // those that are limited to the bucket
 	DeleteBackups bool
+	IgnoreLocks   bool // also delete what Object Lock protects
 	Yes           bool // ask nothing
 }
 
@@ -67,13 +68,18 @@ func RemoveBucket(ctx context.Context, s *op.Session, m *machine.Machine, name s
 			keys = append(keys, k.AccessKey)
 		}
 	}
+	if health.Buckets[i].ObjectLock && !o.IgnoreLocks {
+		if err := confirmIgnoringLocks(ctx, s, name, &o); err != nil {
+			return false, err
+		}
+	}
 	if !o.Yes {
 		if err := confirmRemoval(ctx, s, health.Buckets[i], keys, &o); err != nil {
 			return false, err
 		}
 	}
 
-	if err := deleteBucket(ctx, s, m, endpoint.RemoveRequest{Bucket: name}); err != nil {
+	if err := deleteBucket(ctx, s, m, endpoint.RemoveRequest{Bucket: name, IgnoreLocks: o.IgnoreLocks}); err != nil {
 		return false, err
 	}
 	s.Done("The bucket %q and its objects were deleted.", name)
@@ -98,6 +104,19 @@ func describeKeys(ids []string) string {
 		return "the access key " + quoted[0]
 	}
 	return "the access keys " + human.And(quoted)
+}
+
+// confirmIgnoringLocks asks whether to delete locked versions, which --yes alone does not answer.
+func confirmIgnoringLocks(ctx context.Context, s *op.Session, name string, o *RemoveOptions) (err error) {
+	if o.Yes || !s.Interactive {
+		return errhint.With(op.Usagef("the bucket %q has Object Lock", name), "To delete it in spite of all locks, add --ignore-locks.")
+	}
+	question := fmt.Sprintf("The bucket %q has Object Lock. Delete even versions under retention or a legal hold?", name)
+	o.IgnoreLocks, err = s.ConfirmRisky(ctx, "Delete them", "Cancel", question)
+	if err == nil && !o.IgnoreLocks {
+		return op.ErrDeclined
+	}
+	return err
 }
 
 // confirmRemoval asks about the objects, the keys and the backups of b, and records the answers in o.

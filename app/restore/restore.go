@@ -137,6 +137,7 @@ func restoreItems(
 	// Undo reverses all restores with the same Command. No path contains a zero byte.
 	o.Command = strings.Join(append(paths, o.To), "\x00")
 	o.SavedBuckets = new(catalog.SavedBuckets)
+	o.BucketOwner = bucketOwner{session: s, machine: cat.Machine}
 
 	// An obstacle at a later path must not stop the restore halfway.
 	if o.Exact && !o.Force && len(paths) > 1 {

@@ -28,6 +28,9 @@ type DetectorConfig struct {
 
 	// FileSystemID identifies the file system that holds a directory, or returns "". If it is nil, a replaced disk goes unnoticed.
 	FileSystemID func(dir string) string
+
+	// Expired, if not nil, reports whether a file is gone by design, and so does not count towards a mass deletion.
+	Expired func(path string, size int64) bool
 }
 
 // Detector compares the snapshots of one backup run with the machine's previous backup at any target, so that plugging in
@@ -47,6 +50,11 @@ type Detector struct {
 
 // NewDetector returns a Detector that looks for mass deletions and ransomware during one backup run of source to repo.
 func NewDetector(m DetectorConfig, source string, repo *snapshot.Manager, run *snapshot.Publisher, o Options) *Detector {
+	if excluded := o.Excluded; m.Expired != nil {
+		o.Excluded = func(path string, size int64) bool {
+			return m.Expired(path, size) || (excluded != nil && excluded(path, size))
+		}
+	}
 	return &Detector{
 		journal: m.Journal, source: source, options: o, repo: repo, publisher: run,
 		others: sync.OnceValue(m.Others), fileSystemID: m.FileSystemID,

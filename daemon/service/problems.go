@@ -18,7 +18,7 @@ import (
 func (s *service) problems() problem.List {
 	m, settingsErr := s.settings()
 	return slices.Concat(settingsProblems(settingsErr), s.checks.Problems(m), s.ports.problems(), s.s3.Problems(),
-		s.s3.UndecidedBuckets(m.Settings))
+		s.s3.LifecycleProblems(m), s.s3.UndecidedBuckets(m.Settings))
 }
 
 // settings returns the machine with the settings that are in effect, and the error in the settings file, if any.

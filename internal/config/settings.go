@@ -111,7 +111,7 @@ type S3Key struct {
 	AccessKey  string   `toml:"access_key" json:"access_key"`     // 3 to 128 letters, digits, "-", "_", "."; public
 	SecretFile string   `toml:"secret_file" json:"secret_file"`   // file (0600) with the secret key, at least 8 characters
 	Buckets    []string `toml:"buckets,omitempty" json:"buckets"` // buckets that the client may use; "*" at the end matches anything; default: all
-	Rights     string   `toml:"rights,omitempty" json:"rights"`   // "read" or "write" (default: reads and writes)
+	Rights     string   `toml:"rights,omitempty" json:"rights"`   // "read", "write" (default: reads and writes) or "bypass" (also ends governance and legal holds)
 }
 
 // VaultClient configures the vault of "coffer password".
@@ -302,7 +302,7 @@ func (k *S3Key) complete(d *document, at string, seen map[string]bool) {
 	d.checkUniqueName(at+"access_key", k.AccessKey, accessKeySyntax, seen)
 	d.checkRequired(at+"secret_file", k.SecretFile)
 	d.expandPath(at+"secret_file", &k.SecretFile)
-	d.checkOneOf(at+"rights", k.Rights, "read", "write")
+	d.checkOneOf(at+"rights", k.Rights, "read", "write", "bypass")
 
 	for _, b := range k.Buckets {
 		tooShort := len(b) < 3 && !strings.HasSuffix(b, "*")

@@ -40,6 +40,7 @@ const (
 	Endpoint Kind = "endpoint" // the S3 gateway does not work
 	Objects  Kind = "objects"  // its objects are damaged, or their move is stuck
 
+	Lifecycle   Kind = "lifecycle"   // a bucket has a new lifecycle rule, or its rules do not run
 	Certificate Kind = "certificate" // clients reject the S3 gateway's certificate, or soon will
 )
 

@@ -303,7 +303,7 @@ func (cat *Catalog) restoreBucket(ctx context.Context, f config.Folder, plan Pla
 		}
 	}
 
-	written, err := b.Write(ctx, o.Progress)
+	written, err := b.writeWithSettings(ctx)
 	p.Repo().RecordRestoreDamage(b.Failed)
 	done := b.resultOf(written, result, &before)
 	done.Gaps = slices.Concat(plan.Gaps, cat.failedGaps(ctx, plan.Entries, o, done), done.Gaps, before.Gaps)
@@ -311,7 +311,7 @@ func (cat *Catalog) restoreBucket(ctx context.Context, f config.Folder, plan Pla
 		return done, err
 	}
 
-	done.Notes = slices.Concat(plan.Notes, done.Notes, cat.repairNotes(cat.openedAt))
+	done.Notes = slices.Concat(plan.Notes, done.Notes, b.offeredNotes(), cat.repairNotes(cat.openedAt))
 	done.Reminder, err = cat.markRewound(plan, o, bucketUndoID)
 	return done, err
 }

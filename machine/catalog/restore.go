@@ -35,6 +35,7 @@ type RestoreOptions struct {
 	Progress func(report.Progress)
 
 	SavedBuckets *SavedBuckets // shared by the restores of one command; may be nil
+	BucketOwner  BucketOwner   // nil: a bucket gets back neither Object Lock nor lifecycle rules
 
 	withLaterWork bool // also restore the later work, as Exact always does; see [LaterWork]
 	noUndo        bool

@@ -89,6 +89,9 @@ func (s *Store) UpdateBucket(ctx context.Context, name string, change func(*inde
 // SetVersioning sets a bucket's versioning status, which must be Enabled or Suspended.
 func (s *Store) SetVersioning(ctx context.Context, name, status string) error {
 	return s.UpdateBucket(ctx, name, func(b *index.Bucket) error {
+		if b.Options.ObjectLock && status != "Enabled" {
+			return ErrLockPermanent
+		}
 		b.Versioning = status
 		return nil
 	})

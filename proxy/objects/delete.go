@@ -17,6 +17,9 @@ type DeleteRequest struct {
 
 	// Check, if not nil, can veto the deletion. It is called with the key locked, and only if the version exists.
 	Check func(*index.Object) error
+
+	BypassGovernance bool // the client may and wants to delete a version under governance retention
+	ignoreLock       bool // only for [Store.RemoveBucket]
 }
 
 // createsMarker reports whether d adds a delete marker instead of removing a version.
@@ -91,7 +94,7 @@ func (s *Store) deleteByID(ctx context.Context, d DeleteRequest) (DeleteResult, 
 	if err != nil {
 		return DeleteResult{}, err
 	}
-	removal := &deletion{loc: loc}
+	removal := &deletion{loc: loc, check: d.lockCheck()}
 	err = s.deleteVersions(ctx, []*deletion{removal})
 	return removal.result(d.ID), cmp.Or(removal.err, err)
 }
@@ -104,7 +107,7 @@ func storedVersion(id string) (version string, valid bool) {
 	return id, IsVersionID(id)
 }
 
-// deleteVersion is like [Store.deleteVersions], for one version.
+// deleteVersion is like [Store.deleteVersions], for one version. It ignores Object Lock.
 func (s *Store) deleteVersion(ctx context.Context, loc location) error {
 	d := &deletion{loc: loc}
 	err := s.deleteVersions(ctx, []*deletion{d})

@@ -19,6 +19,7 @@ const parallelDeletes = 8
 // deletion is the removal of one version, which may be part of a batch.
 type deletion struct {
 	loc   location
+	check lockCheck
 	row   *index.Object // nil if the index lacks the version
 	files []uint64      // see [Store.allFiles]
 	err   error
@@ -43,7 +44,7 @@ func (s *Store) DeleteMany(ctx context.Context, requests []DeleteRequest) ([]Del
 	for i, d := range requests {
 		if loc, ok := s.locateForBatch(d); ok {
 			if batch[loc] == nil {
-				batch[loc] = &deletion{loc: loc}
+				batch[loc] = &deletion{loc: loc, check: d.lockCheck()}
 			}
 			batched[i] = batch[loc]
 			continue
@@ -126,9 +127,13 @@ func (s *Store) deleteVersions(ctx context.Context, batch []*deletion) error {
 	return c.Commit()
 }
 
-// findFiles looks up the row of d and all its files, including those that the index does not reference.
+// findFiles looks up the row of d and all its files, including those that the index does not reference. It fails if
+// the version is locked.
 func (s *Store) findFiles(ctx context.Context, d *deletion) (err error) {
 	if err := s.resolve(ctx, d.loc); err != nil {
+		return err
+	}
+	if err := s.checkLock(ctx, d); err != nil {
 		return err
 	}
 	d.row, err = s.index.Version(d.loc.bucket, d.loc.key, index.VersionID(d.loc.version))

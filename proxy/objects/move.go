@@ -47,6 +47,9 @@ func (s *Store) CopyTo(ctx context.Context, dst *Store, progress func(Progress))
 	if err := s.refuseStaleListing(); err != nil {
 		return err
 	}
+	if err := s.CheckDestination(dst.backend.EventuallyConsistent()); err != nil {
+		return err
+	}
 	if err := s.CheckIntact(ctx); err != nil {
 		return err
 	}

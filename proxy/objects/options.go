@@ -21,6 +21,9 @@ func (s *Store) SetBucketOptions(ctx context.Context, name string, old, next Buc
 		if !reflect.DeepEqual(b.Options, old) {
 			return ErrOptionsChanged
 		}
+		if err := s.switchObjectLock(b, next.ObjectLock); err != nil {
+			return err
+		}
 		if next.PublicReads != old.PublicReads {
 			resetGrants(b, next.PublicReads)
 		}

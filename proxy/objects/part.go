@@ -19,6 +19,7 @@ import (
 	"coffer/internal/durable"
 	"coffer/proxy/internal/cache"
 	"coffer/proxy/internal/index"
+	"coffer/proxy/internal/objectlock"
 	"coffer/seal"
 	"coffer/upstream"
 )
@@ -295,6 +296,7 @@ func (s *Store) assemble(ctx context.Context, w *Write, u *index.Upload, chosen 
 		return nil, err
 	}
 	o := &u.Object
+	o.Headers = w.withLock(o.Headers, objectlock.Of(o.Headers))
 	table := describeParts(u, chosen)
 
 	// An earlier call may have completed the upload in the backend without receiving the result.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"coffer/proxy/internal/index"
+	"coffer/proxy/internal/objectlock"
 	"coffer/seal"
 	"coffer/upstream"
 )
@@ -47,6 +48,7 @@ type Write struct {
 	Bucket, Key string
 
 	Headers, Meta map[string]string
+	Lock          objectlock.Lock // replaces any lock in Headers, so a copy never inherits one
 
 	// Check, if not nil, can veto the write. It is called with the key locked, and receives the newest version or
 	// nil.
@@ -56,7 +58,8 @@ type Write struct {
 	// index may be incomplete.
 	IfAbsent bool
 
-	version string
+	version          string
+	defaultRetention objectlock.Retention
 }
 
 // Version returns the ID of the version being written, or "" in an unversioned bucket. It is stable across retries,
@@ -77,11 +80,13 @@ func (s *Store) PrepareWrite(ctx context.Context, w *Write) error {
 	if bucket.Versioning == "Enabled" {
 		w.version = newRandomID()
 	}
-	return nil
+	return w.prepareLock(bucket)
 }
 
 // object returns the description of the new version, without the fields that depend on its content.
-func (w *Write) object() *index.Object { return &index.Object{Headers: w.Headers, Meta: w.Meta} }
+func (w *Write) object() *index.Object {
+	return &index.Object{Headers: w.withLock(w.Headers, w.Lock), Meta: w.Meta}
+}
 
 // Put encrypts and stores an object, which becomes visible only after the whole body has been verified. When Put
 // returns nil, the object is in both the backend and the index.

@@ -12,7 +12,17 @@ const removeBatch = 1000
 
 // RemoveBucket deletes a bucket with all its versions and unfinished uploads. It returns [ErrNotEmpty] if a client has written to the
 // bucket meanwhile. After any error, some versions may be gone, and it can be called again.
-func (s *Store) RemoveBucket(ctx context.Context, bucket string) error {
+//
+// A bucket with Object Lock needs ignoreLocks, and is otherwise left as it is.
+func (s *Store) RemoveBucket(ctx context.Context, bucket string, ignoreLocks bool) error {
+	b, err := s.Bucket(bucket)
+	if err != nil {
+		return err
+	}
+	if b.Options.ObjectLock && !ignoreLocks {
+		return errLockedBucket
+	}
+
 	q := index.Query{Max: removeBatch}
 	for {
 		page, err := s.Versions(ctx, bucket, q, "")
@@ -22,7 +32,7 @@ func (s *Store) RemoveBucket(ctx context.Context, bucket string) error {
 
 		var requests []DeleteRequest
 		for _, e := range page.Entries {
-			requests = append(requests, DeleteRequest{Bucket: bucket, Key: e.Key, ID: e.Object.VersionID()})
+			requests = append(requests, DeleteRequest{Bucket: bucket, Key: e.Key, ID: e.Object.VersionID(), ignoreLock: ignoreLocks})
 
 			// The page's last key may have more versions, so the next page starts with it.
 			if e.Key != page.Last {

@@ -13,6 +13,17 @@ import (
 // SetHeaders replaces the headers of the object version v with change(oldHeaders). The callback must not modify its
 // argument. The version keeps its ID, its time and its place among the versions of its key.
 func (s *Store) SetHeaders(ctx context.Context, v *Version, change func(map[string]string) map[string]string) error {
+	return s.updateVersion(ctx, v, func() error {
+		headers := change(v.Object.Headers)
+		if maps.Equal(headers, v.Object.Headers) {
+			return nil
+		}
+		return s.storeHeaders(ctx, v, headers)
+	})
+}
+
+// updateVersion locks the key of v, brings v.Object up to date and calls do, unless the version is gone or lost.
+func (s *Store) updateVersion(ctx context.Context, v *Version, do func() error) error {
 	return s.locked(ctx, v.loc, func() error {
 		old, err := s.index.Version(v.loc.bucket, v.loc.key, v.Object.VersionID())
 		switch {
@@ -26,18 +37,19 @@ func (s *Store) SetHeaders(ctx context.Context, v *Version, change func(map[stri
 
 		// Another client may have replaced the version. [Store.Recheck] needs the one that was read.
 		v.Object = old
-		headers := change(old.Headers)
-		if maps.Equal(headers, old.Headers) {
-			return nil
-		}
-		if !s.usesAttributeFile(v.Bucket, old) {
-			return s.rewrite(ctx, v, headers)
-		}
-		attributes := old.Attributes()
-		attributes.Headers = headers
-		_, err = s.putAttributes(ctx, v.loc, old, attributes)
-		return err
+		return do()
 	})
+}
+
+// storeHeaders gives v other headers. The caller must hold the key's lock and have called resolve.
+func (s *Store) storeHeaders(ctx context.Context, v *Version, headers map[string]string) error {
+	if !s.usesAttributeFile(v.Bucket, v.Object) {
+		return s.rewrite(ctx, v, headers)
+	}
+	attributes := v.Object.Attributes()
+	attributes.Headers = headers
+	_, err := s.putAttributes(ctx, v.loc, v.Object, attributes)
+	return err
 }
 
 // rewrite stores v in a new file with the given headers. The caller must hold the key's lock and have called resolve.

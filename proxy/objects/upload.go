@@ -42,7 +42,8 @@ func (s *Store) StartUpload(ctx context.Context, w *Write, algorithm, kind strin
 		return nil, err
 	}
 
-	o := w.object()
+	// The default retention starts when the upload is completed.
+	o := &index.Object{Headers: w.Lock.In(w.Headers), Meta: w.Meta}
 	o.ID = key.ID()
 	o.Header = key.Header()
 	o.Version = w.version

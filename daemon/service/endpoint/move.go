@@ -173,6 +173,9 @@ func (mv *mover) plan(ctx context.Context, e *instance, target string) error {
 	if err := checkUnused(ctx, e, t); err != nil {
 		return err
 	}
+	if err := checkLocksCanMove(ctx, e, t); err != nil {
+		return err
+	}
 	if err := checkRoom(ctx, e, t, location.Repository); err != nil {
 		return err
 	}

@@ -70,6 +70,7 @@ type instance struct {
 	keys     []accessKey // protected by Runner.mu
 	target   *machine.Target
 	owner    *Owner
+	expirer  *proxy.Expirer
 	cert     atomic.Pointer[certificate] // nil: plain HTTP
 	health   health
 	moved    atomic.Bool // its objects may be at another location now
@@ -284,6 +285,7 @@ func (runner *Runner) start(
 		LogNames: e.settings.LogNames, TrustedProxies: e.settings.ProxyNetworks(),
 		TakeoverAdvice: fmt.Sprintf("Run %q for details.", action.ShowStatus),
 	})
+	e.expirer = proxy.NewExpirer(e.Endpoint, expiryHost{service: runner.service, target: target})
 	return err
 }
 
@@ -340,12 +342,13 @@ func (runner *Runner) serve(ctx context.Context, e *instance) error {
 			return nil
 		}
 
-		// The mover must end before the store is closed.
+		// The mover and the expirer must end before the store is closed.
 		moving, stop := context.WithCancel(ctx)
 		var mover sync.WaitGroup
 		defer mover.Wait()
 		defer stop()
 		mover.Go(func() { runner.mover.run(moving, e) })
+		mover.Go(func() { e.expirer.Run(moving) })
 
 		l := runner.service.Listen(ctx, e.settings.Listen, e.health.recordPort)
 		if l == nil {

@@ -19,7 +19,8 @@ func (i *instance) addUsage(s *daemon.EndpointHealth, settings *config.Settings)
 		u := usage[name]
 		s.Buckets = append(s.Buckets, daemon.BucketStatus{
 			Name: name, BackedUp: settings.BacksUpBucket(name), LastWrite: u.LastWrite, PublicReads: options[name].PublicReads,
-			Objects: daemon.Amount(u.Objects), OldVersions: daemon.Amount(u.OldVersions), Uploads: daemon.Amount(u.Uploads),
+			ObjectLock: options[name].ObjectLock,
+			Objects:    daemon.Amount(u.Objects), OldVersions: daemon.Amount(u.OldVersions), Uploads: daemon.Amount(u.Uploads),
 		})
 
 		s.Bytes += u.FileBytes

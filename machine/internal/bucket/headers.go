@@ -42,12 +42,12 @@ const (
 // storedHeaders are the headers that a backup keeps, besides the metadata and the tags.
 var storedHeaders = []string{
 	"Cache-Control", "Content-Disposition", "Content-Encoding", "Content-Language", "Content-Type", "Expires",
-	"X-Amz-Storage-Class",
+	"X-Amz-Storage-Class", lockModeHeader, lockUntilHeader, legalHoldHeader,
 }
 
 // listedHeaders are the headers that a listing reports too. A change to one of them makes the next backup read the object again,
 // even if it keeps its ETag and time.
-var listedHeaders = []string{tagsHeader, algorithmHeader}
+var listedHeaders = []string{tagsHeader, algorithmHeader, lockModeHeader, lockUntilHeader, legalHoldHeader}
 
 // lateHeaders are those that the backups of earlier releases lack.
 var lateHeaders = []string{"Expires", algorithmHeader, checksumTypeHeader}
@@ -161,7 +161,9 @@ func (h headers) matches(e *tree.Entry) bool {
 			saved[name] = value
 		}
 	}
-	return maps.Equal(h, saved)
+
+	// A lock that has been extended or lifted since is no reason to write the object again.
+	return maps.Equal(h.withoutLock(), saved.withoutLock())
 }
 
 // headerCache lets objects with the same headers, as most have, share the memory for them. The zero value is ready to use.

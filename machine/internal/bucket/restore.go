@@ -80,6 +80,12 @@ type Restore struct {
 	// OtherSettings are those in the snapshot that the existing bucket does not have. A restore never replaces them.
 	OtherSettings []Setting
 
+	// Offered are those in the snapshot that the bucket lacks, and gets only through [Restore.Reinstate].
+	Offered Settings
+
+	// HasObjectLock means that restored objects get their locks. The caller sets it after turning Object Lock on.
+	HasObjectLock bool
+
 	Failed   []report.FileError // objects or folders that the snapshot cannot supply, by their path in it
 	Unstable []string           // paths of the objects that the backup could not read, and of which it has an earlier copy
 
@@ -160,11 +166,13 @@ func (r *Restore) compareSettings(ctx context.Context) error {
 		return err
 	}
 	if !r.client.exists {
+		r.offer(saved, nil)
 		r.NewSettings = saved
 		return nil
 	}
 
 	now, err := r.client.settings(ctx)
+	r.offer(saved, now)
 	r.OtherSettings = saved.missingFrom(now)
 	return err
 }

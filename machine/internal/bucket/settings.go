@@ -23,10 +23,12 @@ type Setting string
 const (
 	Versioning Setting = "versioning"
 	Tagging    Setting = "tagging"
+	ObjectLock Setting = "object-lock"
+	Lifecycle  Setting = "lifecycle"
 )
 
 // allSettings are in the order in which a restore applies them.
-var allSettings = []Setting{Versioning, Tagging}
+var allSettings = []Setting{Versioning, Tagging, ObjectLock, Lifecycle}
 
 // Settings holds the document of each setting that a bucket has, as the gateway returns it.
 type Settings map[Setting]string

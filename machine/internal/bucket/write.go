@@ -49,10 +49,7 @@ type Result struct {
 //
 // Unless the mode is [AddMissing], it finally lists the objects again, to find those that are no longer as in the snapshot.
 func (r *Restore) Write(ctx context.Context, progress func(report.Progress)) (Result, error) {
-	if err := r.client.create(ctx); err != nil {
-		return Result{}, err
-	}
-	if err := r.client.putSettings(ctx, r.NewSettings); err != nil {
+	if err := r.Create(ctx); err != nil {
 		return Result{}, err
 	}
 
@@ -200,8 +197,9 @@ func (r *Restore) put(ctx context.Context, d *Difference, condition headers, m *
 	}
 
 	content = io.NewSectionReader(meteredContent{content, m}, 0, content.Size())
+	h = r.restorable(h)
 	etag, err := r.client.put(ctx, d.key, h, condition, content)
-	return outcome{kind: written, hash: hashOf(etag, h)}, err
+	return outcome{kind: written, hash: r.writtenHash(ctx, d.key, etag, h)}, err
 }
 
 func (r *Restore) result() (result Result) {

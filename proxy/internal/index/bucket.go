@@ -1,5 +1,7 @@
 package index
 
+import "coffer/proxy/internal/objectlock"
+
 // BucketFormat is the version of FORMAT.md.
 const BucketFormat = 4
 
@@ -13,6 +15,9 @@ type Bucket struct {
 
 	Options BucketOptions `cbor:"6,keyasint,omitzero"`
 
+	Lifecycle        []byte             `cbor:"7,keyasint,omitempty"` // see [Bucket.Rules]; encoded, because few requests need them
+	DefaultRetention objectlock.Default `cbor:"8,keyasint,omitzero"`
+
 	// GrantID is random, and is set only while the options allow public reads. The ACLs of public objects refer to it, so
 	// that withdrawing the permission ends them all without a write to any object.
 	GrantID string `cbor:"10,keyasint,omitempty"`
@@ -21,7 +26,7 @@ type Bucket struct {
 
 // BucketOptions are the settings of a bucket that its owner chooses, and that no S3 client can change. The zero value is the default.
 type BucketOptions struct {
-	ObjectLock bool `cbor:"1,keyasint,omitempty" json:"object_lock,omitzero"` // clients may enable Object Lock
+	ObjectLock bool `cbor:"1,keyasint,omitempty" json:"object_lock,omitzero"` // clients may lock versions; it is permanent
 
 	PublicReads bool `cbor:"3,keyasint,omitempty" json:"public_reads,omitzero"` // clients may let anyone read objects
 

@@ -113,8 +113,6 @@ var unsupportedFeatures = []struct {
 	{"X-Amz-Copy-Source-Server-Side-Encryption", nil, "Encryption with keys other than your backup key"},
 	{"X-Amz-Acl", cannedACLs, "An ACL other than private and public-read"},
 	{"X-Amz-Grant-", nil, "An ACL other than private and public-read"},
-	{"X-Amz-Object-Lock-", nil, "Object lock"},
-	{"X-Amz-Bucket-Object-Lock-Enabled", []string{"false", "False"}, "Object lock"},
 	{"X-Amz-Write-Offset-Bytes", nil, "Appending"},
 	{"X-Amz-Expected-Bucket-Owner", nil, "A check of the bucket's owner"},
 	{"X-Amz-Source-Expected-Bucket-Owner", nil, "A check of the bucket's owner"},

@@ -51,9 +51,6 @@ func TestUnsupportedFeaturesAreRefused(t *testing.T) {
 		{"X-Amz-Server-Side-Encryption", "AES256", nil},
 		{"X-Amz-Server-Side-Encryption", "aws:kms", ErrNotImplemented},
 		{"X-Amz-Server-Side-Encryption-Customer-Algorithm", "AES256", ErrNotImplemented},
-		{"X-Amz-Object-Lock-Mode", "COMPLIANCE", ErrNotImplemented},
-		{"X-Amz-Bucket-Object-Lock-Enabled", "false", nil},
-		{"X-Amz-Bucket-Object-Lock-Enabled", "true", ErrNotImplemented},
 		{"X-Amz-Write-Offset-Bytes", "0", ErrNotImplemented},
 	} {
 		if err := CheckFeatures(headers(c.name, c.value)); !errors.Is(err, c.want) {

@@ -74,6 +74,8 @@ type ObjectEntry struct {
 	Owner             *Owner `xml:",omitempty"`
 	StorageClass      string
 	UserTags          string `xml:",omitempty"` // an extension of MinIO, for the parameter metadata=true
+
+	UserMetadata *ListedLock // likewise
 }
 
 type CommonPrefix struct{ Prefix string }

@@ -1,0 +1,144 @@
+package endpoint
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"coffer/internal/action"
+	"coffer/internal/advice"
+	"coffer/internal/config"
+	"coffer/internal/human"
+	"coffer/internal/problem"
+	"coffer/machine"
+	"coffer/proxy"
+	"coffer/proxy/objects"
+)
+
+const (
+	// newRulePeriod is how long a new or changed lifecycle rule is listed, like a mass deletion.
+	newRulePeriod = 7 * 24 * time.Hour
+
+	// A lag of the expiry's clock is listed above listedLag. It is a warning only above suspiciousLag, because a computer that was
+	// off over the weekend has one too.
+	listedLag     = 24 * time.Hour
+	suspiciousLag = 7 * 24 * time.Hour
+)
+
+// expiryHost implements [proxy.ExpiryHost] for the gateway at a target.
+type expiryHost struct {
+	service Service
+	target  *machine.Target
+}
+
+func (h expiryHost) MayExpire(bucket string) bool {
+	// A move that was interrupted, or has yet to start, does not freeze the gateway.
+	moving := h.target.State().MoveTo != machine.ObjectLocation{}
+	return !moving && h.service.Machine().ExpiryHold(bucket) == ""
+}
+
+// TargetSkew stores a test object to learn the target's time. A full target refuses that just when expiry is needed most, and
+// then counts as one without a clock of its own.
+func (h expiryHost) TargetSkew(ctx context.Context) (time.Duration, error) {
+	skew, err := machine.Probe(ctx, h.target.ObjectBackend())
+	if machine.IsWriteRefused(err) {
+		return 0, nil
+	}
+	return skew, err
+}
+
+func (h expiryHost) RecordExpired(bucket string, expired []objects.ExpiredObject) error {
+	converted := make([]machine.ExpiredObject, len(expired))
+	for i, o := range expired {
+		converted[i] = machine.ExpiredObject(o)
+	}
+	return h.service.Machine().RecordExpired(bucket, converted)
+}
+
+// DescribeRules says what each rule in an S3 LifecycleConfiguration deletes.
+func DescribeRules(document string) ([]string, error) { return proxy.DescribeRules(document) }
+
+// checkLocksCanMove refuses a move of locked buckets to a target that cannot store them, before the move stops any client.
+func checkLocksCanMove(ctx context.Context, e *instance, t *machine.Target) error {
+	return e.WithStore(ctx, func(_ context.Context, s *objects.Store) error {
+		return s.CheckDestination(t.ObjectBackend().EventuallyConsistent())
+	})
+}
+
+// LifecycleProblems reports new lifecycle rules, those that cannot run, and what the backups keep in spite of them.
+func (runner *Runner) LifecycleProblems(m *machine.Machine) (all problem.List) {
+	e, err := runner.current()
+	if err != nil {
+		return nil
+	}
+
+	expiries := e.expirer.Expiries()
+	var lag time.Duration
+	for _, bucket := range slices.Sorted(maps.Keys(expiries)) {
+		x := expiries[bucket]
+		lag = x.Lag
+		all = slices.Concat(all, newRules(bucket, x.Rules, time.Now()), stoppedRules(m, bucket, x.Err))
+		i := slices.IndexFunc(m.Settings.Folders, func(f config.Folder) bool { return f.Bucket == bucket })
+		if i >= 0 && slices.ContainsFunc(x.Rules, func(r proxy.Rule) bool { return r.Current }) {
+			all.Inform(problem.Lifecycle, advice.Do("If the bucket needs no backup", action.SkipBucketBackup.For(bucket)),
+				"objects that expire in %q stay in its backups, which keep %s", bucket, m.PoliciesInForce().For(m.Settings.Folders[i].Name).Describe())
+			all.SetSubject("kept:" + bucket)
+		}
+	}
+	return append(all, clockProblem(lag)...)
+}
+
+// newRules reports the rules that were set lately, since any key that may write can set one. Each change has an ID of its own, so
+// that the user is notified again.
+func newRules(bucket string, rules []proxy.Rule, now time.Time) problem.List {
+	rules = slices.DeleteFunc(slices.Clone(rules), func(r proxy.Rule) bool { return now.Sub(r.Set).Abs() > newRulePeriod })
+	if len(rules) == 0 {
+		return nil
+	}
+
+	newest := slices.MaxFunc(rules, func(a, b proxy.Rule) int { return a.Set.Compare(b.Set) })
+	text := fmt.Sprintf("The access key %q has set a lifecycle rule in the bucket %q that deletes %s.", newest.AccessKey, bucket, newest.Expires)
+	if others := len(rules) - 1; others > 0 {
+		text += fmt.Sprintf(" %s new as well.", human.IsOrAre(others, "other rule"))
+	}
+	return problem.List{{
+		ID:   fmt.Sprint("rule:", bucket, ":", newest.Set.UnixMilli()),
+		Kind: problem.Lifecycle, Severity: problem.Warning, Once: true, Urgent: true,
+		Text: text, Anonymized: "a bucket of the S3 gateway has a new lifecycle rule",
+		Hint: advice.Say("If you did not expect this, remove the rule with an S3 client, and replace that access key."),
+	}}
+}
+
+// stoppedRules reports that the rules of a bucket are on hold, or that their last run has failed with err.
+func stoppedRules(m *machine.Machine, bucket string, err error) (found problem.List) {
+	if reason := m.ExpiryHold(bucket); reason != "" {
+		found.Inform(problem.Lifecycle, nil, "nothing expires in %q %s", bucket, reason)
+		found.SetSubject("held:" + bucket)
+	} else if err != nil {
+		found.Warn(problem.Lifecycle, machine.HintOf(err), "the lifecycle rules of %q cannot run: %v", bucket, err)
+		found.SetSubject("failing:" + bucket)
+		found[0].Anonymized = "lifecycle rules of the S3 gateway cannot run"
+		found[0].Timing = problem.Timing{Transient: true, After: 24 * time.Hour}
+	}
+	return found
+}
+
+// clockProblem reports that expiry does not believe this machine's clock, which is ahead by lag.
+func clockProblem(lag time.Duration) problem.List {
+	if lag <= listedLag {
+		return nil
+	}
+	p := problem.Problem{
+		ID: "lifecycle:clock", Kind: problem.Lifecycle, Severity: problem.Info, Urgent: true,
+		Anonymized: "the clock of the S3 gateway may be wrong",
+		Text: fmt.Sprintf("Lifecycle rules are running %s behind this computer's clock, because that has jumped, the gateway was not "+
+			"running, or the target's clock is behind.", human.Roughly(lag)),
+		Hint: advice.Say("Check the date on both. If they agree, the rules catch up after a day."),
+	}
+	if lag > suspiciousLag {
+		p.Severity = problem.Warning
+	}
+	return problem.List{p}
+}

@@ -1,0 +1,160 @@
+package proxy
+
+import (
+	"context"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"coffer/proxy/objects"
+	"coffer/test/need"
+	"coffer/test/testminio"
+	"coffer/test/testuser"
+)
+
+// testHost is an [ExpiryHost] whose answers a test sets.
+type testHost struct {
+	held    bool
+	skew    time.Duration
+	routine []objects.ExpiredObject
+}
+
+func (h *testHost) MayExpire(string) bool { return !h.held }
+
+func (h *testHost) TargetSkew(context.Context) (time.Duration, error) { return h.skew, nil }
+
+func (h *testHost) RecordExpired(_ string, expired []objects.ExpiredObject) error {
+	h.routine = append(h.routine, expired...)
+	return nil
+}
+
+func lifecycleRequest(rule string) testRequest {
+	body := "<LifecycleConfiguration><Rule><Status>Enabled</Status>" + rule + "</Rule></LifecycleConfiguration>"
+	return testRequest{method: "PUT", path: "/bucket", query: "lifecycle", body: []byte(body)}
+}
+
+func TestRulesAreRefused(t *testing.T) {
+	w := newBucket(t)
+	const daily, tag = "<Expiration><Days>1</Days></Expiration>", "<Tag><Key>a</Key><Value>b</Value></Tag>"
+	for rule, code := range map[string]string{
+		"<Filter/>": "InvalidRequest",
+		daily + "<Transition><Days>1</Days></Transition>":                                                                  "NotImplemented",
+		daily + "<Filter><Suffix>.log</Suffix></Filter>":                                                                   "MalformedXML",
+		daily + "<Filter><Prefix>a</Prefix>" + tag + "</Filter>":                                                           "MalformedXML",
+		daily + "<Filter><Prefix>a</Prefix></Filter><Filter/>":                                                             "MalformedXML",
+		"<Expiration><Days>0</Days></Expiration>":                                                                          "InvalidArgument",
+		"<Expiration><Date>2030-01-01T12:00:00Z</Date></Expiration>":                                                       "InvalidArgument",
+		"<Filter>" + tag + "</Filter><Expiration><ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker></Expiration>": "InvalidRequest",
+	} {
+		if got := w.do(lifecycleRequest(rule)).code(); got != code {
+			t.Errorf("%s: got %q, want %s", rule, got, code)
+		}
+	}
+	if got := w.must(testRequest{method: "GET", path: "/bucket", query: "lifecycle"}, 404).code(); got != "NoSuchLifecycleConfiguration" {
+		t.Errorf("got %s", got)
+	}
+}
+
+func TestExpirer(t *testing.T) {
+	w := newBucket(t)
+	e, host := w.endpoint, &testHost{held: true}
+	for _, key := range []string{"logs/old", "keep"} {
+		w.must(testRequest{method: "PUT", path: "/bucket/" + key, body: []byte("x")}, 200)
+	}
+	date := time.Now().UTC().AddDate(0, 0, -1).Format(time.DateOnly)
+	w.must(lifecycleRequest("<Filter><Prefix>logs/</Prefix></Filter><Expiration><Date>"+date+"T00:00:00Z</Date></Expiration>"), 200)
+	if _, err := e.Check(t.Context(), nil, false); err != nil {
+		t.Fatal(err)
+	}
+	run := func(key string, want int) {
+		t.Helper()
+		if err := NewExpirer(e.Endpoint, host).ExpireDue(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		w.must(testRequest{method: "HEAD", path: "/bucket/" + key}, want)
+		w.get("/bucket/keep")
+	}
+
+	// Nothing expires during an alert or a move, or while the target's clock disagrees.
+	run("logs/old", 200)
+	*host = testHost{skew: -72 * time.Hour}
+	run("logs/old", 200)
+	*host = testHost{}
+	if err := e.Freeze(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	run("logs/old", 200)
+	e.Thaw()
+
+	run("logs/old", 404)
+	w.must(testRequest{method: "PUT", path: "/bucket/logs/new", body: []byte("x")}, 200)
+	run("logs/new", 404)
+	if len(host.routine) != 1 || host.routine[0].Key != "logs/new" {
+		t.Errorf("only the second run is routine, but got %v", host.routine)
+	}
+}
+
+// newLockedBucket returns a client of a bucket with Object Lock. The access key "admin" has the same secret, and may bypass governance.
+func newLockedBucket(t *testing.T) *rawClient {
+	w := newBucket(t, func(c *Config) { c.Access = append(c.Access, NewAccessKey("admin", testSecret, nil, "bypass")) })
+	err := w.endpoint.Write(t.Context(), func(ctx context.Context, s *objects.Store) error {
+		return s.SetBucketOptions(ctx, "bucket", objects.BucketOptions{}, objects.BucketOptions{ObjectLock: true})
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return w
+}
+
+func TestMCRulesAndLocks(t *testing.T) {
+	mc := testuser.Program(t, "mc")
+	t.Parallel()
+	g := newLockedBucket(t).endpoint
+	s := newShell(t, g)
+	for alias, key := range map[string]string{"c": testAccess, "admin": "admin"} {
+		s.env = append(s.env, "MC_HOST_"+alias+"="+strings.Replace(g.url, "http://", "http://"+key+":"+testSecret+"@", 1))
+	}
+	want := func(text, command string) {
+		t.Helper()
+		if out, _ := s.try(mc, strings.Fields(command)...); !strings.Contains(out, text) {
+			t.Errorf("mc %s: no %q in\n%s", command, text, out)
+		}
+	}
+
+	want("added", "ilm rule add c/bucket --expire-days 30 --prefix logs/ --tags a=b --size-gt 1KiB")
+	want("added", "ilm rule add c/bucket --noncurrent-expire-days 7 --noncurrent-expire-newer 2 --expire-delete-marker")
+	want(`"NewerNoncurrentVersions":2`, "ilm rule ls c/bucket --json")
+	want("removed", "ilm rule rm c/bucket --all --force")
+
+	want("GOVERNANCE", "retention set --default governance 1d c/bucket")
+	s.run(mc, "cp", "rclone.conf", "c/bucket/key")
+	want("GOVERNANCE", "retention info c/bucket/key")
+	want("object lock", "rm --versions --force --bypass c/bucket/key")
+	want("successfully set", "legalhold set c/bucket/key")
+	want("legal hold", "rm --versions --force --bypass admin/bucket/key")
+	want("Only an access key", "legalhold clear c/bucket/key")
+	want("successfully cleared", "legalhold clear admin/bucket/key")
+	want("Removed", "rm --versions --force --bypass admin/bucket/key")
+}
+
+// TestRulesAndLocksLikeMinIO sends the same requests with boto3 to the gateway and to MinIO.
+func TestRulesAndLocksLikeMinIO(t *testing.T) {
+	need.Programs(t, "python3", "/usr/lib/python3/dist-packages/boto3")
+	t.Parallel()
+	script, err := filepath.Abs("testdata/rules.py")
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := newShell(t, newLockedBucket(t).endpoint)
+	s.env = append(s.env, "AWS_ACCESS_KEY_ID=admin")
+	got := s.run("python3", script)
+
+	server := testminio.Start(t)
+	s.env = append(s.env, "AWS_ENDPOINT_URL=http://"+strings.TrimPrefix(server.Endpoint, "http://"),
+		"AWS_ACCESS_KEY_ID="+server.Access, "AWS_SECRET_ACCESS_KEY="+server.Secret)
+	s.run("python3", "-c", "import boto3; boto3.client('s3').create_bucket(Bucket='bucket', ObjectLockEnabledForBucket=True)")
+	if want := s.run("python3", script); got != want {
+		t.Errorf("the gateway answers\n%s\nand MinIO\n%s", got, want)
+	}
+}
