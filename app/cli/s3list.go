@@ -69,6 +69,9 @@ func (b listedBucket) columns() []string {
 	if b.PublicReads {
 		properties += ", public reads"
 	}
+	if b.ObjectLock {
+		properties += ", Object Lock"
+	}
 
 	keys := "keys: " + strings.Join(b.AccessKeys, " ")
 	if len(b.AccessKeys) == 0 {
