@@ -85,14 +85,23 @@ func (e *Endpoint) Buckets() (names []string) {
 // IsFrozen reports whether [Endpoint.Freeze] is in effect.
 func (e *Endpoint) IsFrozen() bool { return e.frozen.Load() }
 
-// ifOpen calls do with the store, unless the store is not open, is still rebuilding its index, or is being closed.
+// ifOpen is like [Endpoint.ifServing], but also skips a store that is still rebuilding its index.
 func (e *Endpoint) ifOpen(do func(*objects.Store)) {
+	e.ifServing(func(s *objects.Store) {
+		if !s.IsTakingOver() {
+			do(s)
+		}
+	})
+}
+
+// ifServing calls do with the store, unless the store is not open or is being closed.
+func (e *Endpoint) ifServing(do func(*objects.Store)) {
 	if !e.storeInUse.TryRLock() {
 		return
 	}
 	defer e.storeInUse.RUnlock()
 
-	if s := e.openedStore.Load(); s != nil && !s.IsTakingOver() {
+	if s := e.openedStore.Load(); s != nil {
 		do(s)
 	}
 }

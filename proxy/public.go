@@ -100,13 +100,22 @@ func checkAnonymous(rq *request) error {
 }
 
 // checkPublicBucket returns an error unless the owner of the request's bucket allows public reads. It asks only the index, so
-// that strangers cost a gateway without public buckets neither a slot nor a request to the target.
+// that strangers cost a gateway without public buckets neither a slot nor a request to the target. During a takeover, the settings
+// of each real bucket are read once.
 func (e *Endpoint) checkPublicBucket(rq *request) error {
 	var err error = s3.ErrServiceUnavailable
-	e.ifOpen(func(s *objects.Store) { rq.bucketSettings, err = s.Bucket(rq.bucket) })
-	if errors.Is(err, index.ErrNoBucket) || (err == nil && !rq.bucketSettings.Options.PublicReads) {
-		return s3.ErrAccessDenied
-	}
+	e.ifServing(func(s *objects.Store) {
+		isTakingOver := s.IsTakingOver()
+		rq.bucketSettings, err = s.KnownBucket(rq.bucket)
+		switch {
+		case err == nil && rq.bucketSettings.Options.PublicReads:
+		case isTakingOver:
+			// An unknown bucket may still turn out to be public, and a private one must look the same.
+			err = s3.ErrServiceUnavailable
+		case err == nil || errors.Is(err, index.ErrNoBucket):
+			err = s3.ErrAccessDenied
+		}
+	})
 	if !e.IsOpen() {
 		e.openForProbe.Do(func() { e.startOpening() })
 	}

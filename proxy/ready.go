@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -28,6 +29,31 @@ var ErrOpening = errors.New("the S3 gateway is opening its index")
 // waits a few seconds for the store to open before it returns [ErrOpening].
 func (e *Endpoint) Ready(ctx context.Context) error {
 	return e.withCurrentStore(ctx, func(*objects.Store) error { return nil })
+}
+
+// ReadyToList is like [Endpoint.Ready], but also waits a few seconds for the comparison of a takeover, and repeats one that has failed.
+func (e *Endpoint) ReadyToList(ctx context.Context) error {
+	return e.withCurrentStore(ctx, func(s *objects.Store) error {
+		limited, cancel := context.WithTimeout(ctx, e.openWait)
+		defer cancel()
+
+		err := s.AwaitTakeover(limited)
+		if err != nil && limited.Err() != nil && ctx.Err() == nil {
+			return ErrOpening
+		}
+		return err
+	})
+}
+
+// StoreError returns why the store could not be opened or its index rebuilt, unless another attempt is rebuilding it.
+func (e *Endpoint) StoreError() error {
+	if s := e.openedStore.Load(); s != nil {
+		return s.TakeoverError()
+	}
+	if _, total := e.RebuildProgress(); total > 0 {
+		return nil
+	}
+	return e.OpenError()
 }
 
 // IsOpen reports whether the store is open, without contacting the backend.
@@ -84,10 +110,7 @@ func (e *Endpoint) awaitStore(ctx context.Context) (*objects.Store, error) {
 	}
 
 	// An attempt that hangs because the target is offline must not pass for a slow start.
-	if _, total := e.RebuildProgress(); total == 0 && e.OpenError() != nil {
-		return nil, e.OpenError()
-	}
-	return nil, ErrOpening
+	return nil, cmp.Or(e.StoreError(), ErrOpening)
 }
 
 // openingResponse returns the S3 error for [ErrOpening].

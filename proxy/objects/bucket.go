@@ -2,6 +2,7 @@ package objects
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,6 +25,17 @@ func (s *Store) Bucket(name string) (*index.Bucket, error) {
 		return nil, err
 	}
 	return s.index.Bucket(name)
+}
+
+// KnownBucket is like [Store.Bucket] for a name that anyone may have invented, and that must therefore cost no request. During a
+// takeover, it returns [ErrRebuilding] unless the index has objects in that bucket.
+func (s *Store) KnownBucket(name string) (*index.Bucket, error) {
+	if s.isBehind(name, "") {
+		if empty, err := s.index.Empty(name); err != nil || empty {
+			return nil, cmp.Or(err, ErrRebuilding)
+		}
+	}
+	return s.Bucket(name)
 }
 
 // Buckets calls fn for each bucket in name order, until fn returns false.

@@ -287,7 +287,6 @@ func (s *Store) Close() error {
 func (s *Store) release() error {
 	s.epoch.stop()
 	s.AwaitDeletions()
-	s.epoch.stop()
 	s.stopTakeover()
 	s.epoch.close()
 	return s.index.Close()

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"hash/maphash"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -27,8 +28,9 @@ const maxTakeoverWait = 10 * time.Second
 type takeover struct {
 	opts     reconcileOptions
 	progress *Rebuild
-	hasBase  bool               // the index has loaded a base of the replica
-	attempt  singleflight.Group // runs the comparison
+	hasBase  bool                  // the index has loaded a base of the replica
+	attempt  singleflight.Group    // runs the comparison
+	failure  atomic.Pointer[error] // of the last attempt; nil while one is running
 	seed     maphash.Seed
 
 	mu       sync.Mutex
@@ -116,7 +118,9 @@ func (s *Store) continueTakeover(t *takeover) <-chan singleflight.Result {
 		if s.takeover.Load() == nil {
 			return nil, nil
 		}
+		t.failure.Store(nil)
 		if err := s.compare(s.epoch.life, t.opts, t.progress); err != nil {
+			t.failure.Store(&err)
 			t.progress.reset()
 			return nil, err
 		}
@@ -167,6 +171,16 @@ func (s *Store) maintainTakeover(ctx context.Context, err error) {
 
 // IsTakingOver reports whether the index is still being compared with the backend after a takeover.
 func (s *Store) IsTakingOver() bool { return s.takeover.Load() != nil }
+
+// TakeoverError returns why the comparison of an unfinished takeover has failed, unless it is being repeated.
+func (s *Store) TakeoverError() error {
+	if t := s.takeover.Load(); t != nil {
+		if err := t.failure.Load(); err != nil {
+			return *err
+		}
+	}
+	return nil
+}
 
 // TakeoverProgress is like [Rebuild.Progress], but total is 0 exactly if the index is complete.
 func (s *Store) TakeoverProgress() (done, total int64) {

@@ -166,11 +166,10 @@ func explainFailure(t *machine.Target, err error) (reason string, remedy advice.
 	return err.Error(), remedy
 }
 
-// storeError returns why the store cannot be opened, which requests to the target do not reveal. It ignores outages,
-// because [health] learns sooner when they end, and an earlier failure while the index is being rebuilt.
+// storeError returns why the store cannot be opened or its index rebuilt, which requests to the target do not reveal. It ignores
+// outages, because [health] learns sooner when they end.
 func (i *instance) storeError() error {
-	_, rebuilding := i.RebuildProgress()
-	if err := i.OpenError(); rebuilding == 0 && !isOutage(err) && !errors.Is(err, context.Canceled) {
+	if err := i.StoreError(); !isOutage(err) && !errors.Is(err, context.Canceled) {
 		return err
 	}
 	return nil
@@ -265,7 +264,7 @@ func (runner *Runner) Test(ctx context.Context) error {
 		}
 
 		// A store from before the takeover has to be closed and opened again.
-		err := e.Ready(ctx)
+		err := e.ReadyToList(ctx)
 		if !errors.Is(err, proxy.ErrOpening) && !errors.Is(err, objects.ErrEpochEnded) {
 			return err
 		}
