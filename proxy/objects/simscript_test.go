@@ -154,8 +154,10 @@ var scripts = map[string]func(*world){
 		e := w.expectation(w.lastUsed)
 		written := maps.Clone(e.states)
 		w.suffer(delayOne)(w.deleteVersions())
+
+		// A confirmed change shows that the object has survived, so the deletion no longer excuses anything.
+		e.states, e.haunted = written, false
 		w.ask(w.setTag(w.lastUsed))
-		e.states = written
 		w.deliverAll()
 	},
 	"the current file is deleted last": func(w *world) {
