@@ -47,6 +47,7 @@ type s3Call struct {
 // s3Answer is what the client has learned from a call.
 type s3Answer struct {
 	state   string // after a read
+	lost    bool   // a GET has found that the target lacks the object
 	refused bool   // the condition of a swap was not met
 	unknown bool   // a write has failed, and may take effect at any later time or never
 }
@@ -66,6 +67,9 @@ func (c s3Call) send(ctx context.Context, client minio.Core) (a s3Answer, err er
 	switch c.kind {
 	case callGet:
 		a.state, err = c.download(ctx, client)
+		if minio.ToErrorResponse(err).Code == "ObjectCorrupt" {
+			return s3Answer{lost: true}, nil
+		}
 	case callHead:
 		var info minio.ObjectInfo
 		info, err = client.StatObject(ctx, historyBucket, c.key, minio.StatObjectOptions{})
@@ -104,26 +108,102 @@ func (c s3Call) download(ctx context.Context, client minio.Core) (string, error)
 	return etagOf(string(content)), err
 }
 
-// objectModel specifies how one key behaves if its calls happen one after another.
-var objectModel = porcupine.Model{
-	Init: func() any { return "" },
-	Step: func(state, input, output any) (possible bool, next any) {
-		call, answer := input.(s3Call), output.(s3Answer)
+// keyState is what the model knows about a key.
+type keyState struct {
+	etag string // "" if there is no object
+
+	// interrupted means that the last change was a DELETE which has removed the file, but has not been confirmed. The replica may
+	// then lack its tombstone, so a gateway that takes over may report an earlier object as lost; see "Limits" in proxy/DESIGN.md.
+	interrupted bool
+}
+
+// objectModel specifies how one key behaves if the given calls happen one after another.
+func objectModel(calls []porcupine.Operation) porcupine.Model {
+	written := make(map[string]bool)
+	for _, op := range calls {
+		if call := op.Input.(s3Call); !call.kind.isRead() {
+			written[call.written()] = true
+		}
+	}
+
+	step := func(before keyState, call s3Call, answer s3Answer) (possible bool, after keyState) {
+		// A lost object has metadata, but no content.
+		mayShow := func(etag string) bool { return etag == before.etag || (before.interrupted && written[etag]) }
 		switch {
+		case answer.lost:
+			return before.interrupted, before
+		case call.kind == callGet:
+			return answer.state == before.etag, before
 		case call.kind.isRead():
-			return answer.state == state, state
-		case call.kind == callSwap && call.expect != state:
-			return answer.refused || answer.unknown, state
+			return mayShow(answer.state), before
+		case answer.refused:
+			return call.kind == callSwap && (call.expect != before.etag || before.interrupted), before
+		case call.kind == callSwap && !mayShow(call.expect):
+			return answer.unknown, before
 		}
-		return !answer.refused, call.written()
-	},
-	DescribeOperation: func(input, output any) string {
-		call := input.(s3Call)
-		if call.kind.isRead() {
-			return fmt.Sprintf("%s: %.6q", call.kind, output.(s3Answer).state)
+		interrupted := call.kind == callDelete && answer.unknown && before != keyState{}
+		return true, keyState{etag: call.written(), interrupted: interrupted}
+	}
+	return porcupine.Model{
+		Init: func() any { return keyState{} },
+		Step: func(state, input, output any) (bool, any) {
+			return step(state.(keyState), input.(s3Call), output.(s3Answer))
+		},
+		DescribeOperation: describeCall,
+	}
+}
+
+func describeCall(input, output any) string {
+	call, answer := input.(s3Call), output.(s3Answer)
+	switch {
+	case answer.lost:
+		return "get: lost"
+	case call.kind.isRead():
+		return fmt.Sprintf("%s: %.6q", call.kind, answer.state)
+	}
+	return fmt.Sprintf("%s %.6q to %.6q: %+v", call.kind, call.expect, call.written(), answer)
+}
+
+// Only a DELETE with an unknown outcome excuses a loss, and only until the next confirmed change.
+func TestObjectModel(t *testing.T) {
+	op := func(kind callKind, body string, answer s3Answer) porcupine.Operation {
+		return porcupine.Operation{Input: s3Call{kind: kind, body: body}, Output: answer}
+	}
+	read := func(kind callKind, body string) porcupine.Operation {
+		return op(kind, "", s3Answer{state: etagOf(body)})
+	}
+	put, absent, lost := op(callPut, "a", s3Answer{}), op(callGet, "", s3Answer{}), op(callGet, "", s3Answer{lost: true})
+	deleted, interrupted := op(callDelete, "", s3Answer{}), op(callDelete, "", s3Answer{unknown: true})
+	refused := op(callSwap, "b", s3Answer{refused: true})
+
+	type calls = []porcupine.Operation
+	for name, tt := range map[string]struct {
+		calls calls
+		want  bool
+	}{
+		"lost after an interruption":       {calls{put, interrupted, absent, read(callHead, "a"), lost, refused, absent}, true},
+		"lost without a deletion":          {calls{put, lost}, false},
+		"lost after a failed write":        {calls{put, op(callPut, "b", s3Answer{unknown: true}), lost}, false},
+		"lost after deleting nothing":      {calls{put, deleted, interrupted, lost}, false},
+		"lost after a confirmed deletion":  {calls{put, deleted, lost}, false},
+		"lost again after a write":         {calls{put, interrupted, absent, put, lost}, false},
+		"lost again after a deletion":      {calls{put, interrupted, absent, deleted, lost}, false},
+		"listed after a deletion":          {calls{put, deleted, read(callList, "a")}, false},
+		"refused after a deletion":         {calls{put, deleted, refused}, false},
+		"content after an interruption":    {calls{put, interrupted, absent, read(callGet, "a")}, false},
+		"an object that was never written": {calls{put, interrupted, read(callHead, "b")}, false},
+	} {
+		for i := range tt.calls {
+			op := &tt.calls[i]
+			op.Call, op.Return = int64(2*i), int64(2*i+1)
+			if op.Output.(s3Answer).unknown {
+				op.Return = math.MaxInt64
+			}
 		}
-		return fmt.Sprintf("%s %.6q to %.6q: %+v", call.kind, call.expect, call.written(), output)
-	},
+		if got := porcupine.CheckOperations(objectModel(tt.calls), tt.calls); got != tt.want {
+			t.Errorf("%s: linearizable is %t", name, got)
+		}
+	}
 }
 
 // history records the calls of concurrent clients. It is safe for concurrent use.
@@ -209,13 +289,14 @@ func (h *history) check(t *testing.T) {
 			}
 		}
 
-		result, info := porcupine.CheckOperationsVerbose(objectModel, calls, 5*time.Minute)
+		model := objectModel(calls)
+		result, info := porcupine.CheckOperationsVerbose(model, calls, 5*time.Minute)
 		if result == porcupine.Ok {
 			continue
 		}
 		page, err := os.CreateTemp("", "coffer-history-*.html")
 		must(t, err)
-		must(t, errors.Join(porcupine.Visualize(objectModel, info, page), page.Close()))
+		must(t, errors.Join(porcupine.Visualize(model, info, page), page.Close()))
 		t.Fatalf("the result for the %d calls of %s is %q; see %s", len(calls), key, result, page.Name())
 	}
 	t.Logf("%d calls of %d keys are linearizable, including %d writes with an unknown outcome", total, len(h.calls), unknown)
