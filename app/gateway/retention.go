@@ -66,7 +66,7 @@ func mayHaveSnapshots(ctx context.Context, m *machine.Machine, path string) bool
 			return true
 		}
 
-		// A cache that lacks a listed snapshot may lack one of this source.
+		// Without any snapshot although some are listed, the cache has been cleared.
 		var known []*snapshot.Snapshot
 		for _, repo := range repos {
 			known = append(known, repo.CachedSnapshots(ctx)...)

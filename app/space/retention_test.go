@@ -87,6 +87,18 @@ func TestConfirmationSurvivesRecovery(t *testing.T) {
 	next.WantOutput("nothing to confirm", cli.ExitOK, "config", "confirm")
 }
 
+// The time counts from the change of a file, however old the last backup with its previous version is.
+func TestShortRetentionKeepsWhatWasJustOverwritten(t *testing.T) {
+	need.Slow(t)
+	p := withHistory(t)
+	keep, err := config.ParseKeep("1d")
+	p.Check(err)
+	p.setOwnKeep(keep, "")
+	p.WantOutput("now keeps everything for 24 hours", cli.ExitOK, "config", "confirm", "--yes")
+	p.WantOutput("For ~/files, it keeps everything for 24 hours", cli.ExitOK, "config", "test")
+	p.wantAfterForget(true)
+}
+
 func TestPreviousPolicyKeepsHistory(t *testing.T) {
 	record := func(p historyUser) string { return filepath.Join(p.Settings().StateDir, "keep.json") }
 	for name, change := range map[string]func(p historyUser){
@@ -160,23 +172,21 @@ func TestUpgradeKeepsPolicyInUse(t *testing.T) {
 }
 
 // setOwnKeep gives the only folder its own retention policy, and sets the common one unless that is empty.
-func (u historyUser) setOwnKeep(own, common string) {
+func (u historyUser) setOwnKeep(own config.Keep, common string) {
 	u.Write(settingsFile, u.settings+"\n[keep]\n"+common+"\n")
-	keep, err := config.ParseKeep(own)
-	u.Check(err)
-	u.Check(config.Edit(u.Path(settingsFile), func(s *config.Settings) { s.Folders[0].Keep = keep }))
+	u.Check(config.Edit(u.Path(settingsFile), func(s *config.Settings) { s.Folders[0].Keep = own }))
 }
 
 func TestOwnPolicyNeedsConfirmation(t *testing.T) {
 	need.Slow(t)
 	p := withHistory(t)
-	p.setOwnKeep("1d", "")
+	p.setOwnKeep(config.Keep{Daily: 1}, "")
 	p.saveChange("with a shorter policy")
 	p.WantIncomplete("The new retention policy of ~/files keeps less", "config", "test")
 	p.wantAfterForget(true)
 
 	// Its own policy protects the folder from a shorter common one, here and on another computer.
-	p.setOwnKeep("all", `within = "1d"`)
+	p.setOwnKeep(config.Keep{All: true}, `within = "1d"`)
 	p.Coffer(cli.ExitOK, "config", "confirm", "--yes")
 	p.saveChange("keeping everything")
 	p.wantAfterForget(true)
@@ -195,7 +205,7 @@ func TestOwnPolicyNeedsConfirmation(t *testing.T) {
 	}
 
 	// Removing it is a change like any other.
-	p.setOwnKeep("default", `within = "1d"`)
+	p.setOwnKeep(config.Keep{}, `within = "1d"`)
 	p.saveChange("without its own policy")
 	p.wantAfterForget(true)
 	p.WantOutput("For ~/files, coffer now keeps everything for 24 hours", cli.ExitOK, "config", "confirm", "--yes")

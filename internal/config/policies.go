@@ -104,11 +104,9 @@ func ParseKeep(text string) (Keep, error) {
 		return Keep{}, fmt.Errorf("%s is too short: use at least 1h", text)
 	}
 
-	// Like the default policy, thin the snapshots out as they age.
-	recent := KeepPresets[0].Keep.Within
-	if period <= time.Duration(recent) {
-		return Keep{Within: Duration(period)}, nil
-	}
+	// Like the default policy, thin the snapshots out as they age. Within alone would not do even for a short period: after a
+	// quiet week, it expires the only snapshot of a file as soon as the next one records its deletion.
+	recent := min(Duration(period), KeepPresets[0].Keep.Within)
 	days := int((period-1)/day) + 1
 	return Keep{Within: recent, Hourly: new(min(days, PromisedDays)), Daily: days}, nil
 }

@@ -11,7 +11,8 @@ import (
 
 func TestParseKeep(t *testing.T) {
 	for text, want := range map[string]string{
-		"all": "everything", "12h": "everything for 12 hours", "1w": "everything for 2 days, then hourly for 7 days",
+		"all": "everything", "12h": "everything for 12 hours, then hourly for 1 day",
+		"1w":  "everything for 2 days, then hourly for 7 days",
 		"49h": "everything for 2 days, then hourly for 3 days", "1y": "everything for 2 days, then hourly for a month, daily for a year",
 	} {
 		if k, err := ParseKeep(text); err != nil || k.String() != want {
