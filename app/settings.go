@@ -41,9 +41,15 @@ func keyGaps(cfg *config.Settings) []report.Gap {
 
 // reportSettingsTest shows the outcome of testing a valid configuration, including which test notifications were delivered.
 // The gaps argument lists problems found earlier. It returns an error if there are such problems or a delivery failed.
-func reportSettingsTest(s *op.Session, keep config.Keep, deliveries []notify.Delivery, gaps []report.Gap) error {
+func reportSettingsTest(s *op.Session, cfg *config.Settings, deliveries []notify.Delivery, gaps []report.Gap) error {
 	result := config.FolderName(s.ConfigFile) + " is valid."
-	details := advice.Say("Its retention policy keeps " + keep.Describe() + ".")
+	details := advice.Say("Its retention policy keeps " + cfg.Keep.Describe() + ".")
+	for _, f := range cfg.Folders {
+		if f.HasOwnKeep() {
+			details = details.Say("For " + f.Name + ", it keeps " + f.Keep.Describe() + ".")
+		}
+	}
+
 	for _, d := range deliveries {
 		if d.Error == "" {
 			details = details.Say("A test notification was sent to: " + d.Channel)
@@ -86,7 +92,7 @@ func CheckSettings(ctx context.Context, s *op.Session) error {
 	case err != nil:
 		return err
 	}
-	return reportSettingsTest(s, cfg.Keep, deliveries, append(settingsGaps(ctx, s, cfg), certificateGaps(s, cfg.S3)...))
+	return reportSettingsTest(s, cfg, deliveries, append(settingsGaps(ctx, s, cfg), certificateGaps(s, cfg.S3)...))
 }
 
 // CheckTolerated returns the first of the mistakes that [config.Load] tolerates so that backups continue.

@@ -43,6 +43,14 @@ func TestSettingsAreUndone(t *testing.T) {
 	}
 }
 
+func TestSettingsNameOwnPolicies(t *testing.T) {
+	s := emptySite(t)
+	testfiles.Must(t, config.Edit(s.Machine().File, func(u *config.Settings) { u.Folders[0].Keep = config.Keep{Daily: 7} }))
+	_, u := s.serveFlows(t, ordinaryUser)
+	u.get("/settings")
+	u.checkText("which keeps daily for 7 days, and nothing older.")
+}
+
 func TestUndoKeepsNoLess(t *testing.T) {
 	s := emptySite(t)
 	_, u := s.serveFlows(t, ordinaryUser)
