@@ -151,7 +151,7 @@ func (c *cli) describeBucketBackup(m *machine.Machine, name string) {
 	c.printText("  It then takes twice its size at %q, plus the deleted and overwritten objects in older backups.", home)
 	c.printText("  These keep %s.", inForce.Describe())
 	if wanted := m.Settings.Policies().For(source.Name); wanted.KeepsLess(inForce) {
-		c.note("! To keep only %s, confirm the deletion: %s", wanted, action.ConfirmKeep)
+		c.note("! The shorter policy (%s) needs your confirmation: %s", wanted, action.ConfirmKeep)
 	} else if !source.HasOwnKeep() {
 		c.note("  For short-lived objects, such as logs: %s --retention 7d", action.AddBucket.For(name))
 	}
