@@ -24,8 +24,8 @@ var commandLine = regexp.MustCompile(`\bcoffer (setup|recover|status|find|restor
 func TestOnlyFrontEndsSpellCommands(t *testing.T) {
 	exempt := []string{"app/cli", "app/web", "cmd", "internal/action", "test", "tools"}
 
-	// These strings belong to stored formats, and only look like commands.
-	labels := []string{"coffer heirs ", "coffer target", "coffer s3"}
+	// These strings are titles or belong to stored formats, and only look like commands.
+	labels := []string{"coffer password card", "coffer heirs ", "coffer target", "coffer s3"}
 
 	files := token.NewFileSet()
 	err := fs.WalkDir(os.DirFS("."), ".", func(name string, entry fs.DirEntry, err error) error {
