@@ -18,7 +18,7 @@ import (
 )
 
 // Baseline remembers the last backup of a source to a target, so that the next backup can do a partial scan of just
-// [BackupOptions.Touched]. The resulting snapshot still describes the whole source. The zero value is an empty
+// [Request.Touched]. The resulting snapshot still describes the whole source. The zero value is an empty
 // baseline. Only one backup may use a Baseline at a time.
 type Baseline struct {
 	Partial bool     // the last backup scanned only the touched paths
@@ -74,8 +74,8 @@ func (r *run) touchedPaths() []string {
 	return paths
 }
 
-// filterRules returns [BackupOptions.filterOptions] without the open source, which differs in each backup and holds its listing.
-func (o *BackupOptions) filterRules() scan.Options {
+// filterRules returns [Input.filterOptions] without the open source, which differs in each backup and holds its listing.
+func (o *Input) filterRules() scan.Options {
 	rules := o.filterOptions()
 	rules.Files = nil
 	return rules

@@ -9,7 +9,7 @@ import (
 )
 
 // PreviewBackup is a dry run of [Repo.Backup]. It compares the source with this machine's last snapshot of it.
-func (r *Repo) PreviewBackup(ctx context.Context, o BackupOptions) (report.Preview, error) {
+func (r *Repo) PreviewBackup(ctx context.Context, o Input) (report.Preview, error) {
 	if err := o.setDefaults(); err != nil {
 		return report.Preview{}, err
 	}
@@ -25,4 +25,18 @@ func (r *Repo) PreviewBackup(ctx context.Context, o BackupOptions) (report.Previ
 		}
 	}
 	return scan.Preview(ctx, r.Store, filter)
+}
+
+// FindExcluded reports what a backup would exclude, without needing a repository. If ctx is done before it finishes, the
+// result is marked Partial.
+func FindExcluded(ctx context.Context, o Input) (l report.Excluded, err error) {
+	if err := o.setDefaults(); err != nil {
+		return l, fmt.Errorf("finding excluded files: %w", err)
+	}
+
+	l, err = scan.FindExcluded(ctx, o.filterOptions())
+	if err != nil {
+		return l, fmt.Errorf("finding excluded files: %w", err)
+	}
+	return l, nil
 }

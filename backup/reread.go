@@ -17,7 +17,7 @@ type RereadRound struct {
 
 // RereadRounds reports how long backups take to reread all files on each file system, which they do to catch silent
 // changes. It lists only file systems that lack a reliable ctime or take over a year, sorted by path. dir is
-// [BackupOptions.RereadDir]. On error, it still returns what it could read.
+// [Input.RereadDir]. On error, it still returns what it could read.
 func RereadRounds(dir string) ([]RereadRound, error) {
 	states, err := reread.States(dir)
 	rounds := shortestRounds(states)
@@ -54,7 +54,7 @@ func shortestRounds(states map[string]reread.State) map[string]reread.Round {
 }
 
 // SilentlyChanged returns the sorted paths of files whose content changed while their size and timestamps did not. It lists
-// only changes that a backup has saved within the given duration. dir is [BackupOptions.RereadDir]. On error,
+// only changes that a backup has saved within the given duration. dir is [Input.RereadDir]. On error,
 // Differed still returns the paths that could be read.
 func SilentlyChanged(dir string, within time.Duration) ([]string, error) {
 	states, err := reread.States(dir)

@@ -2,74 +2,35 @@ package daemon
 
 import (
 	"context"
-	"fmt"
 	"maps"
-	"sync"
 
 	"go.uber.org/zap"
 
 	"coffer/internal/action"
-	"coffer/internal/advice"
 	"coffer/internal/errhint"
 )
 
-// backupHooks tracks a folder's Before and After commands. Because backups of the folder to different targets may
-// overlap, Before runs when the first one starts and After when the last one ends.
-type backupHooks struct {
-	mu sync.Mutex // held while a command runs
-
-	// running is the number of running backups of the folder.
-	running int
+// runBefore runs the folder's Before command. It persists the After command first, so that this still runs on restart if the
+// service is killed.
+func (f *folder) runBefore(ctx context.Context) error {
+	f.daemon.state.update(func(c *stateFile) { c.PendingCommands[f.config.Name] = pendingCommand{f.config.After, f.config.User} })
+	if f.config.Before == "" {
+		return nil
+	}
+	if err := f.daemon.config.shell(ctx, f.daemon.Machine().Settings.StateDir, f.config.User, f.config.Before); err != nil {
+		return errhint.Do(err, `Check the setting "before"`, action.EditSettings)
+	}
+	return nil
 }
 
-func (f *folder) hasCommands() bool { return f.config.Before != "" || f.config.After != "" }
-
-// runBefore runs the folder's pre-backup command. The caller must call finish when its backup ends, to run the
-// post-backup command. Concurrent backups share both commands: the first to start runs one, and the last to finish runs
-// the other.
-func (f *folder) runBefore(ctx context.Context) (finish func(), err error) {
-	if err := f.config.CheckApproved(); err != nil {
-		return nil, err
-	}
-	if !f.hasCommands() {
-		return func() {}, nil
-	}
-
-	c := &f.hooks
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.running == 0 {
-		// Persist the After command first, so that it still runs on restart if the service is killed.
-		f.daemon.state.update(func(c *stateFile) { c.PendingCommands[f.config.Name] = pendingCommand{f.config.After, f.config.User} })
-		if f.config.Before != "" {
-			err = f.daemon.config.shell(ctx, f.daemon.Machine().Settings.StateDir, f.config.User, f.config.Before)
-		}
-
-		// Before may have partly succeeded, so run After anyway.
-		if err != nil {
-			f.runAfter()
-			return nil, errhint.Advise(fmt.Errorf("the command before the backup failed: %w", err),
-				advice.Do(`Check the setting "before"`, action.EditSettings))
-		}
-	}
-
-	c.running++
-	return func() {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.running--
-		if c.running == 0 {
-			f.runAfter()
-		}
-	}, nil
-}
-
-// runAfter runs the After command and records any failure for the status. The caller must hold commands.mu.
-func (f *folder) runAfter() {
+// runAfter runs the folder's After command. It returns no error, because the status shows a failure as a problem of its own,
+// and the backup must not be repeated for it.
+func (f *folder) runAfter(context.Context) error {
 	failure := f.daemon.runAfterCommand(f.config.Name, pendingCommand{f.config.After, f.config.User})
 	f.mu.Lock()
+	defer f.mu.Unlock()
 	f.afterError = failure
-	f.mu.Unlock()
+	return nil
 }
 
 // pendingCommand is a pending After command, which must run even if the service is killed during the backup.

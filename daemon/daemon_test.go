@@ -61,7 +61,7 @@ func (s *stubStore) Open(context.Context) (*backup.Repo, error) {
 }
 
 // BackupWithNewKey takes an hour.
-func (s *stubStore) BackupWithNewKey(context.Context, config.Folder, backup.BackupOptions) (*snapshot.Snapshot, report.Report, error) {
+func (s *stubStore) BackupWithNewKey(context.Context, config.Folder, machine.BackupOptions) (*snapshot.Snapshot, report.Report, error) {
 	time.Sleep(time.Hour)
 	return new(snapshot.Snapshot), report.Report{}, nil
 }
@@ -98,14 +98,14 @@ type fakeRepo struct {
 	lostPacks       int       // in the report of the next backup
 }
 
-func (r *fakeRepo) Backup(_ context.Context, f config.Folder, o backup.BackupOptions) (*snapshot.Snapshot, report.Report, error) {
+func (r *fakeRepo) Backup(_ context.Context, f config.Folder, o machine.BackupOptions) (*snapshot.Snapshot, report.Report, error) {
 	r.mu.Lock()
 	if r.running == nil {
 		r.running = make(map[string]int)
 	}
 	r.starts, r.folders = append(r.starts, time.Now()), append(r.folders, f.Name)
 	r.lossSuspectedAt = o.LossSuspectedAt
-	r.limited = o.LimitSpace
+	r.limited = o.KnownFull
 	r.touched = append(r.touched, slices.Sorted(slices.Values(o.Touched)))
 	r.running[f.Name]++
 	if r.running[f.Name] > 1 {
@@ -155,16 +155,19 @@ func (r *fakeRepo) runs() []time.Time {
 // realRepo is a repository for folders with files.
 type realRepo struct {
 	stubStore
-	open func() (*backup.Repo, error)
+	open               func() (*backup.Repo, error)
+	checkpointInterval time.Duration
 }
 
-func (r *realRepo) Backup(ctx context.Context, f config.Folder, o backup.BackupOptions) (*snapshot.Snapshot, report.Report, error) {
+func (r *realRepo) Backup(ctx context.Context, f config.Folder, o machine.BackupOptions) (*snapshot.Snapshot, report.Report, error) {
 	o.Source, o.Path = f.Name, f.Path
+	o.SkipUnchanged = false // tests examine the snapshot of each backup
+	o.CheckpointInterval = r.checkpointInterval
 	repo, err := r.open()
 	if err != nil {
 		return nil, report.Report{}, err
 	}
-	return repo.Backup(ctx, o)
+	return repo.Backup(ctx, backup.BackupOptions{Input: o.Input, Request: o.Request})
 }
 
 // fixture is a service with fakes around it. The target "home" is always there. The target "usb" is a disk.
@@ -693,7 +696,7 @@ func TestProblemsHideCommands(t *testing.T) {
 type slowToStop struct{ stubStore }
 
 func (*slowToStop) Backup(
-	context.Context, config.Folder, backup.BackupOptions,
+	context.Context, config.Folder, machine.BackupOptions,
 ) (*snapshot.Snapshot, report.Report, error) {
 	time.Sleep(30 * time.Second)
 	return new(snapshot.Snapshot), report.Report{}, nil

@@ -16,6 +16,7 @@ import (
 	"coffer/internal/calendar"
 	"coffer/internal/config"
 	"coffer/internal/ignore"
+	"coffer/machine/apps"
 )
 
 // folder watches one folder and tells its jobs what changed.
@@ -30,7 +31,7 @@ type folder struct {
 
 	ignore  ignore.Rules // excluded files, which are not watched
 	watcher *watcher
-	hooks   backupHooks
+	hooks   *apps.Hooks   // shared by the backups to all targets; nil: the folder has no commands
 	watched chan struct{} // closed once the watcher sees all changes
 
 	mu         sync.Mutex
@@ -44,10 +45,13 @@ func newFolder(d *Daemon, c folderPlan) *folder {
 		config:  c,
 		offset:  rand.N(scheduleJitter),
 		watched: make(chan struct{}),
-		ignore:  ignore.Folder(c.Path, slices.Concat(c.Options.Exclude, c.Options.AlwaysExclude)),
+		ignore:  ignore.Folder(c.Path, slices.Concat(c.Input.Exclude, c.Input.AlwaysExclude)),
 	}
 	f.schedule, _ = calendar.Parse(c.Schedule) // the settings were checked
 	f.watcher = newWatcher(f)
+	if c.Before != "" || c.After != "" {
+		f.hooks = &apps.Hooks{Before: f.runBefore, After: f.runAfter}
+	}
 	f.watch.Mode = "starting"
 	if f.watchesBucket() {
 		f.watch.Mode = "watching"

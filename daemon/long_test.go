@@ -39,7 +39,7 @@ func TestChangeDuringFirstBackup(t *testing.T) {
 	dir := t.TempDir()
 	home, notes := testFolder("home"), testFolder("notes")
 	for _, f := range []*folderPlan{&home, &notes} {
-		f.Path, f.ScanOnly, f.Options.CheckpointInterval = filepath.Join(dir, f.Name), false, 20*time.Millisecond
+		f.Path, f.ScanOnly = filepath.Join(dir, f.Name), false
 		if err := os.Mkdir(f.Path, 0o700); err != nil {
 			t.Fatal(err)
 		}
@@ -65,7 +65,7 @@ func TestChangeDuringFirstBackup(t *testing.T) {
 	line := slowBackend{backend, sync.OnceFunc(func() { close(busy) }), make(chan struct{})}
 	slow := connect(line)
 	b := startFixture(t, t.TempDir(), func(_ fixture, c *setup) {
-		c.stores["home"] = &realRepo{open: func() (*backup.Repo, error) { return slow, nil }}
+		c.stores["home"] = &realRepo{open: func() (*backup.Repo, error) { return slow, nil }, checkpointInterval: 20 * time.Millisecond}
 	}, home, notes)
 	arrives := func(folder, name, want string) {
 		t.Helper()

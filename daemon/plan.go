@@ -27,7 +27,7 @@ type plan struct {
 // folderPlan describes a source: a directory, a file or the output of a command.
 type folderPlan struct {
 	config.Folder
-	Options backup.BackupOptions
+	Input backup.Input
 }
 
 // targetPlan describes a target.
@@ -46,8 +46,8 @@ type targetPlan struct {
 // store is the interface of [targetStore], which lets tests substitute a slow or failing one.
 type store interface {
 	Open(context.Context) (*backup.Repo, error)
-	Backup(context.Context, config.Folder, backup.BackupOptions) (*snapshot.Snapshot, report.Report, error)
-	BackupWithNewKey(context.Context, config.Folder, backup.BackupOptions) (*snapshot.Snapshot, report.Report, error)
+	Backup(context.Context, config.Folder, machine.BackupOptions) (*snapshot.Snapshot, report.Report, error)
+	BackupWithNewKey(context.Context, config.Folder, machine.BackupOptions) (*snapshot.Snapshot, report.Report, error)
 	Unprotected() int64
 	Protect(context.Context)
 	ListedIDs() []string
@@ -102,7 +102,7 @@ func planFor(m *machine.Machine) plan {
 		}
 	}
 	for _, f := range m.Settings.Folders {
-		p.folders = append(p.folders, folderPlan{f, m.BackupOptions(f, logFilePath(os.Stderr)...)})
+		p.folders = append(p.folders, folderPlan{f, m.BackupInput(f, logFilePath(os.Stderr)...)})
 	}
 	return p
 }

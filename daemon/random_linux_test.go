@@ -23,6 +23,7 @@ import (
 	"coffer/backup/snapshot"
 	"coffer/backup/tree"
 	"coffer/internal/config"
+	"coffer/machine"
 	"coffer/seal"
 	"coffer/test/need"
 	"coffer/test/testuser"
@@ -79,7 +80,7 @@ type lastBackup struct {
 	err      error
 }
 
-func (l *lastBackup) Backup(ctx context.Context, f config.Folder, o backup.BackupOptions) (*snapshot.Snapshot, report.Report, error) {
+func (l *lastBackup) Backup(ctx context.Context, f config.Folder, o machine.BackupOptions) (*snapshot.Snapshot, report.Report, error) {
 	l.snapshot, l.report, l.err = l.realRepo.Backup(ctx, f, o)
 	return l.snapshot, l.report, l.err
 }
@@ -130,8 +131,8 @@ func newMutator(t *testing.T, seed int) *mutator {
 	}
 	s.watchFixture = watch(t, root, func(f *folderPlan) {
 		f.Quiet, f.MaxWait = 1, 1
-		f.Options.ExcludeCaches = seed%3 == 1
-		f.Options.AllowUnmounted = seed%2 == 0
+		f.Input.ExcludeCaches = seed%3 == 1
+		f.Input.AllowUnmounted = seed%2 == 0
 	})
 
 	// The watcher runs already, and takes this lock at each event.
@@ -189,7 +190,7 @@ func (m *mutator) operations() []operation {
 	// A change through an excluded name waits for the hourly scan, like one through a name outside the folder.
 	// So does the new number of links, if a name is deleted in a mount point that must stay as it was.
 	links := 4
-	if o := m.folder.config.Options; o.ExcludeCaches || !o.AllowUnmounted {
+	if o := m.folder.config.Input; o.ExcludeCaches || !o.AllowUnmounted {
 		links = 0
 	}
 
@@ -341,7 +342,7 @@ func (m *mutator) round() {
 
 	full := m.folder.config.Folder
 	full.Name = "full"
-	_, _, err := m.repo.Backup(m.t.Context(), full, m.folder.config.Options)
+	_, _, err := m.repo.Backup(m.t.Context(), full, machine.BackupOptions{Input: m.folder.config.Input})
 	m.must(err)
 	if want := m.outcome(); !slices.Equal(got, want) {
 		m.must(fmt.Errorf("the backup has\n%s\nand a full scan has\n%s", without(got, want), without(want, got)))

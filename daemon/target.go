@@ -58,7 +58,7 @@ type target struct {
 	connected           bool // the disk is plugged in, mounted or not
 	mountFailed         bool // the service cannot mount the disk
 	disk                disk.Disk
-	suspectedAt         time.Time // see [backup.BackupOptions]
+	suspectedAt         time.Time // see [backup.Request]
 	pluggedInAt         time.Time // when the disk was plugged in; zero: no message about it is due
 	notifiedKeepPlugged bool      // the user was told to keep the disk plugged in
 	activeUses          int       // number of backups and tasks that are running or queued

@@ -17,6 +17,7 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/problem"
+	"coffer/machine"
 	"coffer/machine/apps"
 	"coffer/test/need"
 )
@@ -291,7 +292,7 @@ type listingRepo struct {
 	listed []string
 }
 
-func (r *listingRepo) Backup(ctx context.Context, f config.Folder, o backup.BackupOptions) (*snapshot.Snapshot, report.Report, error) {
+func (r *listingRepo) Backup(ctx context.Context, f config.Folder, o machine.BackupOptions) (*snapshot.Snapshot, report.Report, error) {
 	s, report, err := r.fakeRepo.Backup(ctx, f, o)
 	if err == nil {
 		r.set(func() { r.listed = []string{s.ID} })
@@ -327,7 +328,7 @@ func TestBackupLeavesListing(t *testing.T) {
 // unconfirmedRepo stores each backup, but cannot confirm it.
 type unconfirmedRepo struct{ stubStore }
 
-func (*unconfirmedRepo) Backup(context.Context, config.Folder, backup.BackupOptions) (*snapshot.Snapshot, report.Report, error) {
+func (*unconfirmedRepo) Backup(context.Context, config.Folder, machine.BackupOptions) (*snapshot.Snapshot, report.Report, error) {
 	return &snapshot.Snapshot{ID: "stored"}, report.Report{}, snapshot.ErrUnconfirmed
 }
 

@@ -609,7 +609,7 @@ func (w *watcher) appendSubdirs(dir string, queue []string) []string {
 			if err != nil {
 				continue
 			}
-			leavesFileSystem := w.folder.config.Options.OneFileSystem && device(info) != w.device
+			leavesFileSystem := w.folder.config.Input.OneFileSystem && device(info) != w.device
 			isMountPoint := device(info) != device(self)
 			if leavesFileSystem || (isMountPoint && osfs.HoldsSnapshots(full, device(info))) {
 				continue

@@ -248,7 +248,7 @@ func TestWatchExcluded(t *testing.T) {
 	root := t.TempDir()
 	mkdir(t, filepath.Join(root, "src/node_modules/x/y"))
 	mkdir(t, filepath.Join(root, "cache/deep"))
-	w := watch(t, root, func(s *folderPlan) { s.Options.Exclude = []string{"node_modules/", "/cache", "*.tmp"} })
+	w := watch(t, root, func(s *folderPlan) { s.Input.Exclude = []string{"node_modules/", "/cache", "*.tmp"} })
 	w.wantDirectories(t, 2)
 	write(t, filepath.Join(root, "src/node_modules/x/f"), "1")
 	write(t, filepath.Join(root, "cache/f"), "1")

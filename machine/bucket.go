@@ -51,20 +51,20 @@ func CheckBucketName(name string) error {
 	return fmt.Errorf("%q is not a valid bucket name: %s", name, rule)
 }
 
-// saveBucket is [Target.save] for a bucket.
-func (t *Target) saveBucket(
+// readBucket is [Machine.readSource] for a bucket.
+func (m *Machine) readBucket(
 	ctx context.Context, repo *backup.Repo, f config.Folder, o backup.BackupOptions,
 ) (*snapshot.Snapshot, report.Report, error) {
-	if err := t.Machine.checkNotRestoring(f); err != nil {
+	if err := m.checkNotRestoring(f); err != nil {
 		return nil, report.Report{}, err
 	}
-	source, err := bucket.Open(ctx, t.Machine.Settings.S3, f.Bucket, &o)
+	source, err := bucket.Open(ctx, m.Settings.S3, f.Bucket, &o)
 	if err != nil {
 		return nil, report.Report{}, err
 	}
 	defer source.Close()
 
-	done := t.Machine.expectExpired(f.Bucket, &o)
+	done := m.expectExpired(f.Bucket, &o)
 	s, r, err := repo.Backup(ctx, o)
 	if err == nil && s != nil && !s.Incomplete {
 		done()
@@ -87,16 +87,10 @@ const BeforeRestoreTag = "before-restore"
 func (t *Target) BackUpBeforeRestore(
 	ctx context.Context, f config.Folder, progress func(report.Progress),
 ) (*backup.Repo, *snapshot.Snapshot, error) {
-	f.Before, f.After = "", ""
-	o := t.Machine.BackupOptions(f)
-	o.Tags = []string{BeforeRestoreTag}
-	o.SkipUnchanged = false
-	o.Progress = progress
-
-	const newKey = false
-	s, _, err := t.backupWith(ctx, f, o, newKey)
+	o := BackupOptions{Input: t.Machine.BackupInput(f), Tags: []string{BeforeRestoreTag}, Progress: progress, purpose: beforeRestore}
+	s, _, err := t.Backup(ctx, f, o)
 	for errors.Is(err, backup.ErrBusy) && sleep.For(ctx, time.Second) {
-		s, _, err = t.backupWith(ctx, f, o, newKey)
+		s, _, err = t.Backup(ctx, f, o)
 	}
 	if err != nil {
 		return nil, nil, cmp.Or(ctx.Err(), t.Explain(err))

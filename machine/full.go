@@ -10,45 +10,55 @@ import (
 	"coffer/backup"
 	"coffer/backup/maintenance"
 	"coffer/backup/report"
-	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/internal/human"
-	"coffer/upstream"
 )
 
 // freeSpaceSlack is how much space a full target may have beyond what a failed backup could write, since that fails as soon
 // as one pack does not fit. This bound also holds for quotas, which the reported free space ignores.
 const freeSpaceSlack = 32 << 20
 
-// saveWhatFits is [Target.save] for a target that may be full. If space runs out, it applies the retention policy and
-// tries again. As a last resort it omits files, and returns [backup.ErrOmitted].
-func saveWhatFits(
-	ctx context.Context, t *Target, repo *backup.Repo, f config.Folder, o backup.BackupOptions,
-) (s *snapshot.Snapshot, r report.Report, err error) {
-	// The caller sets Limited if it knows that a complete backup does not fit.
-	for attempt := 1; !o.LimitSpace; attempt++ {
-		s, r, err = t.save(ctx, repo, f, o)
-		if !errors.Is(err, upstream.ErrFull) {
-			return s, r, err
-		}
+// roomMaker decides how a backup continues when the target is full. It tries once more after applying the retention policy, and
+// then omits files.
+type roomMaker struct {
+	target   *Target
+	canOmit  bool  // the source consists of files
+	omitting bool  // the next attempt saves only what fits
+	failures int   // attempts that did not fit
+	uploaded int64 // by the last of them
+}
 
-		// The prune also removes what the failed attempt has written, which is no gain.
-		freed, reclaimErr := reclaim(ctx, t)
-		if reclaimErr != nil {
-			t.Machine.Log.Warn("could not free space", zap.String("target", t.Name), zap.Error(reclaimErr))
-		}
-		o.LimitSpace = attempt > 1 || freed <= r.Uploaded
-		if o.LimitSpace && len(f.Command) > 0 {
-			return s, r, err
-		}
+// makeRoom frees space after an attempt that failed when it had uploaded so many bytes. It reports whether another attempt can
+// do better.
+func (rm *roomMaker) makeRoom(ctx context.Context, uploaded int64) (again bool) {
+	if rm.omitting {
+		return false
 	}
+	rm.failures++
+	rm.uploaded = uploaded
 
-	free, err := t.backend.Free(ctx)
+	freed, err := reclaim(ctx, rm.target)
 	if err != nil {
-		return nil, r, fmt.Errorf("checking free space: %w", err)
+		rm.target.Machine.Log.Warn("could not free space", zap.String("target", rm.target.Name), zap.Error(err))
 	}
-	o.FreeSpace = min(free, r.Uploaded+freeSpaceSlack)
-	return t.save(ctx, repo, f, o)
+
+	// The prune also removes what the failed attempt has written, which is no gain.
+	rm.omitting = rm.failures > 1 || freed <= uploaded
+	return !rm.omitting || rm.canOmit
+}
+
+// limit restricts the next attempt to the free space, if it has to omit files.
+func (rm *roomMaker) limit(ctx context.Context, o *backup.Output) error {
+	if !rm.omitting {
+		return nil
+	}
+	free, err := rm.target.backend.Free(ctx)
+	if err != nil {
+		return fmt.Errorf("checking free space: %w", err)
+	}
+	o.LimitSpace = true
+	o.FreeSpace = min(free, rm.uploaded+freeSpaceSlack)
+	return nil
 }
 
 // reclaim applies the retention policy and prunes without the usual waiting period. It does nothing while a ransomware

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"coffer/backup"
 	"coffer/internal/config"
 	"coffer/machine"
 	"coffer/seal"
@@ -67,7 +68,7 @@ func TestRotationNeedsSpaceAndBackup(t *testing.T) {
 	// Restores distrust a later snapshot with the old key, so it has to be superseded even if no file has changed.
 	repos, err := target.Repositories().All(t.Context())
 	p.Check(err)
-	late, _, err := repos[1].Backup(t.Context(), m.BackupOptions(folder))
+	late, _, err := repos[1].Backup(t.Context(), backup.BackupOptions{Input: m.BackupInput(folder), SkipUnchanged: true})
 	p.Check(err)
 	s, _, err := target.Backup(t.Context(), folder, m.BackupOptions(folder))
 	if err != nil || !s.Time.After(late.Time) {

@@ -152,10 +152,10 @@ func (t *Target) State() State { return readState(t.StateDir()) }
 // Update applies change to the target's state. It is safe to call from several processes at once.
 func (t *Target) Update(change func(*State)) error { return stateFileIn(t.StateDir()).Update(change) }
 
-// ID returns the ID of the target. It sends requests only the first time. [keyring.ErrNotSetUp] means that the target
-// was never set up.
-func (t *Target) ID(ctx context.Context) (seal.ID, error) {
-	t.DiskUse().holdForCommand() // each use of the backups begins here
+// BeginUse returns the ID of the target, and marks its disk as in use until the command or operation ends. It sends requests only
+// the first time. [keyring.ErrNotSetUp] means that the target was never set up.
+func (t *Target) BeginUse(ctx context.Context) (seal.ID, error) {
+	t.DiskUse().holdForCommand()
 	if id := t.State().ID; id != zeroID {
 		return id, nil
 	}
@@ -256,7 +256,7 @@ const (
 // identify returns the id of the target. It returns an error if the target is offline, needs a newer coffer, or a
 // different target is now at the address. If coffer.json was lost or changed, and repair is set, identify restores it.
 func (t *Target) identify(ctx context.Context, repair bool) (seal.ID, error) {
-	id, err := t.ID(ctx)
+	id, err := t.BeginUse(ctx)
 	if err != nil {
 		return id, err
 	}

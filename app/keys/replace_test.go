@@ -16,6 +16,7 @@ import (
 
 	"coffer/app/cli"
 	"coffer/app/targets"
+	"coffer/backup"
 	"coffer/backup/backuptest"
 	"coffer/internal/ask"
 	"coffer/internal/config"
@@ -105,7 +106,7 @@ func TestCheckpointOfAbandonedKeyIsDeleted(t *testing.T) {
 	replaceKey()
 	repo, err := target.Repositories().Newest(t.Context())
 	p.Check(err)
-	complete, _, err := repo.Backup(t.Context(), m.BackupOptions(m.Settings.Folders[0]))
+	complete, _, err := repo.Backup(t.Context(), backup.BackupOptions{Input: m.BackupInput(m.Settings.Folders[0]), SkipUnchanged: true})
 	p.Check(err)
 	publisher, err := repo.NewPublisher(t.Context())
 	p.Check(err)

@@ -21,7 +21,7 @@ func TestFlowReleasesItsDisks(t *testing.T) {
 		target.Disk = "1234-ABCD"
 		use = target.DiskUse()
 
-		_, err = target.ID(ctx)
+		_, err = target.BeginUse(ctx)
 		if held, _ := use.Held(); !held {
 			t.Error("the disk is not held during the flow")
 		}

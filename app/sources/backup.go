@@ -189,7 +189,7 @@ func backupInProcess(
 	}
 	folders = withCurrentExclusions(m, folders)
 
-	type saveFunc func(context.Context, config.Folder, backup.BackupOptions) (*snapshot.Snapshot, report.Report, error)
+	type saveFunc func(context.Context, config.Folder, machine.BackupOptions) (*snapshot.Snapshot, report.Report, error)
 	var all []BackupFolderResult
 
 	// run saves all folders to one target, and adds the results to all. name is the target's name in these results.

@@ -208,7 +208,7 @@ func RecordDumpResult(cfg *config.Settings, f config.Folder, err error) {
 //
 // The fallback applies if repo has no dump, if dumps have been failing for over a day, or if the data directory no
 // longer holds a database.
-func IncludeUndumped(ctx context.Context, cfg *config.Settings, repo *backup.Repo, folder string, o *backup.BackupOptions) {
+func IncludeUndumped(ctx context.Context, cfg *config.Settings, repo *backup.Repo, folder string, o *backup.Input) {
 	for _, f := range cfg.Folders {
 		patterns := dumpPatterns(folder, f)
 		if patterns == nil {

@@ -10,7 +10,75 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"sync"
+
+	"coffer/internal/config"
 )
+
+// Hooks runs the "before" and "after" commands of a folder around its backups. Backups that overlap share them: the first to
+// start runs Before, and the last to finish runs After. A nil *Hooks runs nothing.
+type Hooks struct {
+	Before, After func(context.Context) error
+
+	mu      sync.Mutex // held while a command runs
+	running int        // number of backups between the commands
+}
+
+// NewHooks returns the hooks that run the commands of f with [RunHook].
+func NewHooks(stateDir string, f config.Folder) *Hooks {
+	command := func(line string) func(context.Context) error {
+		return func(ctx context.Context) error {
+			if line == "" {
+				return nil
+			}
+			return RunHook(ctx, stateDir, f.User, line)
+		}
+	}
+	return &Hooks{Before: command(f.Before), After: command(f.After)}
+}
+
+// Around calls backUp between the commands, unless Before fails. After runs even then, because Before may have partly
+// succeeded, and also if ctx is done.
+func (h *Hooks) Around(ctx context.Context, backUp func() error) (err error) {
+	if h == nil {
+		return backUp()
+	}
+	if err := h.enter(ctx); err != nil {
+		return err
+	}
+	defer func() { err = h.leave(ctx, err) }()
+	return backUp()
+}
+
+func (h *Hooks) enter(ctx context.Context) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.running == 0 {
+		if err := h.Before(ctx); err != nil {
+			return h.runAfter(ctx, fmt.Errorf("the command before the backup failed: %w", err))
+		}
+	}
+	h.running++
+	return nil
+}
+
+func (h *Hooks) leave(ctx context.Context, result error) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.running--
+	if h.running > 0 {
+		return result
+	}
+	return h.runAfter(ctx, result)
+}
+
+// runAfter runs After, and adds its error to the result of the backup.
+func (h *Hooks) runAfter(ctx context.Context, result error) error {
+	if err := h.After(context.WithoutCancel(ctx)); err != nil {
+		return errors.Join(result, fmt.Errorf("the command after the backup failed: %w", err))
+	}
+	return result
+}
 
 // RunHook runs a folder's "before" or "after" line in a shell as username ("" for the current user), with a timeout of one
 // hour. Errors omit the line because it may contain a password.

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"coffer/backup"
 	"coffer/backup/backuptest"
 	"coffer/backup/change"
 	"coffer/backup/report"
@@ -79,7 +80,7 @@ func TestLaterSnapshotWithOldKeyIsNotUsed(t *testing.T) {
 	repos, err := m.Targets()[0].Repositories().All(t.Context())
 	p.Check(err)
 	p.Write("files/notes", "forged")
-	forged, _, err := repos[1].Backup(t.Context(), m.BackupOptions(m.Settings.Folders[0]))
+	forged, _, err := repos[1].Backup(t.Context(), backup.BackupOptions{Input: m.BackupInput(m.Settings.Folders[0]), SkipUnchanged: true})
 	p.Check(err)
 
 	lock := clitest.LockMaintenance(t, m)

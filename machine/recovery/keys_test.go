@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"coffer/backup"
 	"coffer/backup/snapshot"
 	"coffer/daemon/service/endpoint"
 	"coffer/internal/config"
@@ -405,7 +406,7 @@ func TestUnfinishedFirstBackup(t *testing.T) {
 	}
 
 	// Stopping a backup races with its completion, so a complete one is replaced with a checkpoint of the same files.
-	complete, _, err := repos[0].Backup(t.Context(), target.Machine.BackupOptions(target.Machine.Settings.Folders[0]))
+	complete, _, err := repos[0].Backup(t.Context(), backup.BackupOptions{Input: target.Machine.BackupInput(target.Machine.Settings.Folders[0]), SkipUnchanged: true})
 	w.must(err)
 	w.must(repos[0].Drop(t.Context(), parts()...))
 	publisher, err := repos[0].NewPublisher(t.Context())

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"coffer/backup"
 	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/keyring"
@@ -46,7 +47,7 @@ func TestRecoveryAsksBeforeUsingOldKey(t *testing.T) {
 	repos, err := target.Repositories().All(t.Context())
 	p.Check(err)
 	p.Write("files/notes", "forged")
-	_, _, err = repos[1].Backup(t.Context(), m.BackupOptions(folder))
+	_, _, err = repos[1].Backup(t.Context(), backup.BackupOptions{Input: m.BackupInput(folder), SkipUnchanged: true})
 	p.Check(err)
 	for _, trust := range []bool{false, true} {
 		plan, err := open(trust)

@@ -107,7 +107,7 @@ func EstimateSize(ctx context.Context, f config.Folder) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	scanned, err := backup.FindExcluded(ctx, backup.BackupOptions{
+	scanned, err := backup.FindExcluded(ctx, backup.Input{
 		Source: f.Path, Path: path, Exclude: f.Exclude, ExcludeCaches: f.ExcludeCaches, Shares: config.Shares{},
 	})
 	return scanned.IncludedBytes, err

@@ -37,7 +37,7 @@ func TestFindExcluded(t *testing.T) {
 		}
 	}
 	o := backup.BackupOptions{Source: "s", Path: src, Exclude: []string{"*.tmp", "!/keep/c.tmp", "node_modules/", "*.log"}, ExcludeCaches: true, ExcludeLarger: 4000}
-	got, err := backup.FindExcluded(t.Context(), o)
+	got, err := backup.FindExcluded(t.Context(), o.Input)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,13 +58,13 @@ func TestFindExcluded(t *testing.T) {
 	}
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
-	if got, err := backup.FindExcluded(ended, o); err != nil || !got.Partial {
+	if got, err := backup.FindExcluded(ended, o.Input); err != nil || !got.Partial {
 		t.Errorf("after the context ended: %+v, %v; want a partial result", got, err)
 	}
-	if _, err := backup.FindExcluded(t.Context(), backup.BackupOptions{Source: "s", Path: src + "/none"}); err == nil {
+	if _, err := backup.FindExcluded(t.Context(), backup.Input{Source: "s", Path: src + "/none"}); err == nil {
 		t.Error("FindExcluded accepts a missing path")
 	}
-	if got, err := backup.FindExcluded(t.Context(), backup.BackupOptions{Source: "s", Path: src + "/a.txt"}); err != nil || got.IncludedFiles != 1 || got.IncludedBytes != 10 {
+	if got, err := backup.FindExcluded(t.Context(), backup.Input{Source: "s", Path: src + "/a.txt"}); err != nil || got.IncludedFiles != 1 || got.IncludedBytes != 10 {
 		t.Errorf("a file: %+v, %v", got, err)
 	}
 }
@@ -119,7 +119,7 @@ func TestAlwaysExclude(t *testing.T) {
 	}
 	o := backup.BackupOptions{Source: "src", Path: f.Src}
 	private(&o)
-	if l, err := backup.FindExcluded(t.Context(), o); err != nil || l.IncludedFiles != 1 {
+	if l, err := backup.FindExcluded(t.Context(), o.Input); err != nil || l.IncludedFiles != 1 {
 		t.Errorf("%+v, %v", l, err)
 	}
 }

@@ -151,7 +151,7 @@ func TestExcludesZFSSnapshots(t *testing.T) {
 
 	s, rep := f.Backup()
 	wantFile(f, s, "notes/.zfs/commands", "an ordinary folder")
-	left, err := backup.FindExcluded(t.Context(), backup.BackupOptions{Source: "src", Path: f.Src})
+	left, err := backup.FindExcluded(t.Context(), backup.Input{Source: "src", Path: f.Src})
 	must(t, err)
 	if rep.Files != 2 || left.IncludedFiles != 2 || !slices.Equal(left.Snapshots, []string{filepath.Join(f.Src, "tank/.zfs")}) {
 		t.Errorf("%d files are saved; the preview is %+v", rep.Files, left)

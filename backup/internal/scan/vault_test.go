@@ -30,7 +30,7 @@ func TestVaultServerIsExcluded(t *testing.T) {
 		t.Errorf("the backup reports %q as newly excluded", report.Excluded)
 	}
 
-	excluded, err := backup.FindExcluded(t.Context(), backup.BackupOptions{Source: "s", Path: f.Src})
+	excluded, err := backup.FindExcluded(t.Context(), backup.Input{Source: "s", Path: f.Src})
 	if err != nil || len(excluded.Largest) != 1 || excluded.Largest[0].Path != vault || excluded.Files != 2 || excluded.IncludedFiles != 1 {
 		t.Errorf("got %+v, %v", excluded, err)
 	}

@@ -14,7 +14,7 @@ import (
 // the newest backup key. The choice is saved locally, so only the first call queries the target. It changes only when
 // the objects are moved.
 func ResolveKeys(ctx context.Context, t *machine.Target) (*seal.Keys, error) {
-	id, err := t.ID(ctx)
+	id, err := t.BeginUse(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -35,7 +35,7 @@ func ResolveKeys(ctx context.Context, t *machine.Target) (*seal.Keys, error) {
 
 // WasUsed reports whether an S3 gateway with one of this machine's keys has used the target.
 func WasUsed(ctx context.Context, t *machine.Target) (bool, error) {
-	id, err := t.ID(ctx)
+	id, err := t.BeginUse(ctx)
 	if err != nil {
 		return false, err
 	}

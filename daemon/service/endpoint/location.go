@@ -50,7 +50,7 @@ func targetOf(
 		if found != nil {
 			break
 		}
-		if id, err := t.ID(ctx); err == nil && id == location.Target {
+		if id, err := t.BeginUse(ctx); err == nil && id == location.Target {
 			found = t
 		}
 	}
@@ -159,7 +159,7 @@ func (c *claimState) refuseUnfinishedCopy(ctx context.Context) error {
 // FindLeftovers returns the ID of a repository on t that holds leftovers from moving o's S3 objects, or the zero ID. A
 // finished move leaves the originals behind, and an unfinished move leaves copies.
 func (o *Owner) FindLeftovers(ctx context.Context, t *machine.Target) (seal.ID, error) {
-	if _, err := t.ID(ctx); err != nil {
+	if _, err := t.BeginUse(ctx); err != nil {
 		return zeroID, err
 	}
 

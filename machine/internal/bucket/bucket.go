@@ -72,7 +72,7 @@ func Open(ctx context.Context, settings config.S3, name string, o *backup.Backup
 // Close closes the connections to the gateway.
 func (s *Source) Close() { s.client.closeIdle() }
 
-// touchedPaths converts the changed keys in [backup.BackupOptions.Touched] to the paths of the files that they may affect.
+// touchedPaths converts the changed keys in [backup.Request.Touched] to the paths of the files that they may affect.
 // Those include each name with [conflictSuffix] on the way, since a key can create or remove a folder next to an object.
 func touchedPaths(root string, keys []string) []string {
 	paths := []string{}
