@@ -9,6 +9,7 @@ import (
 	"coffer/backup/internal/scan"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
+	"coffer/internal/subpath"
 )
 
 // exceptions returns what is wrong with the result of a scan, except for what [change.Detector.Observe] adds.
@@ -27,7 +28,7 @@ func (r *run) exceptions(res *scan.Result) snapshot.Exceptions {
 	// A disk stays expected unless the scan has found that its path is now excluded, empty or gone.
 	mounts := slices.Clone(res.Mounts)
 	for _, name := range r.mounts {
-		if slices.ContainsFunc(unread, func(u snapshot.Unread) bool { return snapshot.Within(u.Path, name) }) {
+		if slices.ContainsFunc(unread, func(u snapshot.Unread) bool { return subpath.Within(u.Path, name) }) {
 			mounts = append(mounts, name)
 		}
 	}

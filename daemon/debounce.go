@@ -12,6 +12,7 @@ import (
 
 	"coffer/backup/osfs"
 	"coffer/internal/config"
+	"coffer/internal/sleep"
 )
 
 // Each changed path is debounced separately, so that a busy file does not delay the others.
@@ -201,10 +202,7 @@ func (c *changeQueue) dueAt(path string, p debounce) time.Time {
 	if path == unknownPath {
 		longest = min(longest, c.maxWait)
 	}
-	wait := p.initialDelay
-	for i := 0; i < p.doublings && wait < longest; i++ {
-		wait = min(2*wait, longest)
-	}
+	wait := sleep.Backoff(p.initialDelay, max(longest, p.initialDelay), p.doublings)
 
 	quiet := earliest(p.last.Add(wait), p.backoffResetAt())
 	return earliest(quiet, p.first.Add(max(wait, c.maxWait)))

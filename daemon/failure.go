@@ -12,6 +12,7 @@ import (
 	"coffer/daemon/internal/upkeep"
 	"coffer/internal/advice"
 	"coffer/internal/problem"
+	"coffer/internal/sleep"
 	"coffer/machine"
 	"coffer/machine/apps"
 	"coffer/upstream"
@@ -58,8 +59,7 @@ func (f *failureRecord) add(err error) time.Duration {
 		f.Hint = advice.Stored(report.UpdateHint)
 	}
 
-	// The shift is limited, so that it cannot overflow.
-	return jitter(min(minRetryDelay<<min(f.Failures-1, 10), maxRetryDelay), 4)
+	return jitter(sleep.Backoff(minRetryDelay, maxRetryDelay, f.Failures-1), 4)
 }
 
 // jitter randomizes d by up to ±d/divisor, so that machines do not all start at the same time.

@@ -24,6 +24,7 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/env"
+	"coffer/internal/subpath"
 )
 
 // eventBuffer is the number of events buffered in the process. The kernel queues up to fs.inotify.max_queued_events
@@ -627,9 +628,6 @@ func (w *watcher) appendSubdirs(dir string, queue []string) []string {
 
 // below returns path relative to dir. ok is false if path is not inside dir.
 func below(dir, path string) (rel string, ok bool) {
-	rel, err := filepath.Rel(dir, path)
-	if err != nil || rel == "." || rel == ".." || strings.HasPrefix(rel, "../") {
-		return "", false
-	}
-	return rel, true
+	rel, ok = subpath.Rel(dir, path)
+	return rel, ok && rel != "."
 }

@@ -13,6 +13,7 @@ import (
 	"coffer/backup/change"
 	"coffer/backup/snapshot"
 	"coffer/internal/config"
+	"coffer/internal/subpath"
 )
 
 // Journal returns the local record of deletion events and ransomware alerts. Use it to dismiss an alert.
@@ -67,7 +68,7 @@ func (m *Machine) GiveUpDisk(f config.Folder, path string) error {
 
 // snapshotPath converts a local path to its form in the snapshots of f.
 func snapshotPath(f config.Folder, local string) (name string, inside bool) {
-	rel, inside := below(f.Path, local)
+	rel, inside := subpath.Rel(f.Path, local)
 	return path.Join("/", rel), inside
 }
 

@@ -15,6 +15,7 @@ import (
 	"coffer/internal/human"
 	"coffer/internal/ignore"
 	"coffer/internal/statefile"
+	"coffer/internal/subpath"
 	"coffer/machine/apps"
 )
 
@@ -81,9 +82,9 @@ func (m *Machine) isResolved(f config.Folder, o Omission) bool {
 		return f.AllowCloudOnly
 	}
 
-	rel, _ := below(f.Path, o.Path)
+	rel, _ := subpath.Rel(f.Path, o.Path)
 	allowed := slices.ContainsFunc(f.AllowOmitted, func(dir string) bool {
-		return isBelow(filepath.Join(f.Path, dir), o.Path)
+		return subpath.Contains(filepath.Join(f.Path, dir), o.Path)
 	})
 
 	// A dump replaces a server's data directory, including whatever its links lead to.
@@ -114,7 +115,7 @@ func (o Omission) isCoveredBy(f config.Folder) bool {
 		return true
 	}
 	onShare := slices.ContainsFunc(config.Shares{}.Below(f.Path), func(share string) bool {
-		return isBelow(share, o.DataDir)
+		return subpath.Contains(share, o.DataDir)
 	})
 	return !onShare && !ignore.Folder(f.Path, f.Exclude).Excludes(rel, true)
 }
@@ -123,11 +124,11 @@ func (o Omission) isCoveredBy(f config.Folder) bool {
 // configuration and returns the names of the affected folders. cloudOnly selects the warnings: true for files stored
 // only in the cloud, false for symlinks and encrypted mounts.
 func (m *Machine) AcceptOmissions(path string, cloudOnly bool) (names []string, err error) {
-	matches := func(o Omission) bool { return (o.Kind == CloudOnly) == cloudOnly && isBelow(path, o.Path) }
+	matches := func(o Omission) bool { return (o.Kind == CloudOnly) == cloudOnly && subpath.Contains(path, o.Path) }
 	relative := make(map[string]string)
 	for _, f := range m.Settings.Folders {
 		if slices.ContainsFunc(m.Omissions(f), matches) {
-			rel, _ := below(f.Path, path)
+			rel, _ := subpath.Rel(f.Path, path)
 			relative[f.Name] = cmp.Or(rel, ".")
 			names = append(names, f.Name)
 		}
@@ -159,18 +160,4 @@ func (m *Machine) readOmissions(f config.Folder) []Omission {
 		m.Log.Warn("the list of files that are not backed up is unavailable until the next full scan", zap.Error(err))
 	}
 	return all
-}
-
-// below returns path relative to dir, with slashes. Unlike [config.Within], it does not follow symlinks.
-func below(dir, path string) (rel string, ok bool) {
-	rel, err := filepath.Rel(dir, path)
-	if err != nil || !filepath.IsLocal(rel) {
-		return "", false
-	}
-	return filepath.ToSlash(rel), true
-}
-
-func isBelow(dir, path string) bool {
-	_, ok := below(dir, path)
-	return ok
 }

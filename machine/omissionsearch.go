@@ -15,6 +15,7 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/safepath"
+	"coffer/internal/subpath"
 )
 
 // Most symlinks to other directories are made by programs, and lead to software or caches. These lists only decide
@@ -65,12 +66,12 @@ func (m *Machine) searchOmissions(f config.Folder) *omissionSearch {
 // keep the scan fast, it looks only at the two paths, and leaves file system checks to [omissionSearch.result].
 func (s *omissionSearch) recordSymlink(link, target string) {
 	link = filepath.FromSlash(link)
-	rel, _ := below(s.folder.Path, link)
+	rel, _ := subpath.Rel(s.folder.Path, link)
 	inHiddenDir := strings.Contains("/"+strings.TrimSuffix(rel, filepath.Base(link)), "/.")
 	if !filepath.IsAbs(target) {
 		target = filepath.Join(filepath.Dir(link), target)
 	}
-	staysInside := s.folder.Path != "/" && isBelow(s.folder.Path, target)
+	staysInside := s.folder.Path != "/" && subpath.Contains(s.folder.Path, target)
 	madeByProgram := inHiddenDir && entersProgramDir(link, target)
 	if madeByProgram || staysInside || s.isSoftware(link) {
 		return
@@ -83,7 +84,7 @@ func (s *omissionSearch) recordSymlink(link, target string) {
 
 // entersProgramDir reports whether a link from outside leads into one of the [programDirs].
 func entersProgramDir(link, target string) bool {
-	return slices.ContainsFunc(programDirs, func(dir string) bool { return isBelow(dir, target) && !isBelow(dir, link) })
+	return slices.ContainsFunc(programDirs, func(dir string) bool { return subpath.Contains(dir, target) && !subpath.Contains(dir, link) })
 }
 
 // isSoftware reports whether path belongs to the system or is managed by a program.
@@ -207,7 +208,7 @@ func (s *omissionSearch) isOrdinaryFileLink(link, file string) bool {
 	// A whole machine has thousands of links within one tree, such as /home, and checking each against the settings and the
 	// mounts is slow. As in any other folder, their files are backed up, excluded on purpose or on a share with its own question.
 	top, _, _ := strings.Cut(strings.TrimPrefix(link, "/"), "/")
-	staysInTree := s.folder.Path == "/" && isBelow("/"+top, file)
+	staysInTree := s.folder.Path == "/" && subpath.Contains("/"+top, file)
 	return staysInTree || filepath.Base(filepath.Dir(file)) == "bin" || entersProgramDir(link, file)
 }
 
@@ -264,6 +265,6 @@ func (s *omissionSearch) destination(link, lastKnown string) (data string, isFil
 // holdsUserData reports whether dir, the destination of a symlink, may contain data that the user wants backed up.
 // Parents of the source folder and coffer's own directories do not count.
 func (s *omissionSearch) holdsUserData(dir string) bool {
-	isOwn := slices.ContainsFunc(s.machine.Settings.OwnDirs(), func(own string) bool { return isBelow(own, dir) })
-	return !isOwn && !isBelow(dir, s.folder.Path) && !s.isSoftware(dir)
+	isOwn := slices.ContainsFunc(s.machine.Settings.OwnDirs(), func(own string) bool { return subpath.Contains(own, dir) })
+	return !isOwn && !subpath.Contains(dir, s.folder.Path) && !s.isSoftware(dir)
 }

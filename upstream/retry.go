@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"coffer/internal/sleep"
 )
 
 // RetryPolicy controls how failed requests are retried. Each backend must have its own.
@@ -183,6 +185,6 @@ func (p *RetryPolicy) waitsOutOutage(ctx context.Context, firstFailure time.Time
 // retryDelay returns the delay after failed attempt n. It is randomized so that clients do not all retry at once,
 // with an upper bound that doubles from 200 ms to 10 s.
 func retryDelay(n int) time.Duration {
-	limit := min(200*time.Millisecond<<min(n, 10), 10*time.Second)
+	limit := sleep.Backoff(200*time.Millisecond, 10*time.Second, n)
 	return rand.N(limit) + time.Millisecond
 }

@@ -150,8 +150,7 @@ func (p *PasswordDialog) protectWithPassword(
 	p.registration, err = v.Register(ctx, password, needSpareServer)
 
 	// If enough servers answer, but none to spare, the user may accept this risk.
-	var missing *client.QuorumError
-	if errors.As(err, &missing) && missing.NoSpare && s.Interactive {
+	if missing, ok := errors.AsType[*client.QuorumError](err); ok && missing.NoSpare && s.Interactive {
 		s.Note("%s", human.Sentence(err.Error()))
 		yes, e := s.Confirm(ctx, "Set the password now", "Try again later", "Continue without them?\nUntil they are back, no other server may fail.")
 		if e != nil || !yes {
@@ -159,7 +158,7 @@ func (p *PasswordDialog) protectWithPassword(
 		}
 		p.registration, err = v.Register(ctx, password, acceptNoSpareServer)
 	}
-	if errors.As(err, &missing) {
+	if _, ok := errors.AsType[*client.QuorumError](err); ok {
 		err = errhint.Advise(err, advice.Say("Try again later.").Then(checkup.SeeFriendsHint))
 	}
 	if err != nil {

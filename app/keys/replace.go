@@ -223,7 +223,7 @@ func protectNextKey(
 			s.Say("The new key needs a different password, because each card has its own ten tries.")
 		}
 		method, err := password.protectWithPassword(ctx, s, m.Settings, append([]seal.Key{next}, own...)...)
-		if offline := new(client.QuorumError); errors.As(err, &offline) {
+		if _, offline := errors.AsType[*client.QuorumError](err); offline {
 			return nil, errhint.Do(err, "Try again later, or use a paper key now",
 				action.ReplaceKey.With(action.PaperKey("FILE")))
 		}

@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"coffer/app/op"
-	"coffer/backup/choose"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/config"
 	"coffer/internal/errhint"
+	"coffer/internal/subpath"
 	"coffer/machine/catalog"
 )
 
@@ -43,7 +43,7 @@ func ExplainNotBackedUp(ctx context.Context, cat *catalog.Catalog, path string, 
 func notFoundHint(cat *catalog.Catalog, path string) advice.Hint {
 	var inside []string
 	for _, b := range cat.Current(time.Time{}) {
-		if choose.Within(path, b.LocalPath()) {
+		if subpath.Contains(path, b.LocalPath()) {
 			inside = append(inside, op.ShellPath(b.LocalPath()))
 		}
 	}

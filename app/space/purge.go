@@ -10,7 +10,6 @@ import (
 
 	"coffer/app/op"
 	"coffer/app/targets"
-	"coffer/backup/choose"
 	"coffer/backup/maintenance"
 	"coffer/backup/osfs"
 	"coffer/backup/report"
@@ -22,6 +21,7 @@ import (
 	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/internal/ignore"
+	"coffer/internal/subpath"
 	"coffer/machine"
 	"coffer/machine/catalog"
 	"coffer/machine/room"
@@ -239,7 +239,7 @@ func reportDuplicatePaths(ctx context.Context, s *op.Session, m *machine.Machine
 		s.Warn("coffer cannot tell which objects are still in their buckets: %v", err)
 	}
 	for _, path := range paths {
-		unplugged := slices.ContainsFunc(missingDisks, func(disk string) bool { return choose.Within(disk, path) })
+		unplugged := slices.ContainsFunc(missingDisks, func(disk string) bool { return subpath.Contains(disk, path) })
 		if o.forRoom || unplugged || !missing[path] {
 			existing = append(existing, path)
 		} else {

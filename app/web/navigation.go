@@ -8,6 +8,7 @@ import (
 
 	"coffer/backup/choose"
 	"coffer/backup/snapshot"
+	"coffer/internal/subpath"
 	"coffer/machine/catalog"
 )
 
@@ -86,7 +87,7 @@ func (s sourceList) navigate(ctx context.Context, folder backupPath) navigation 
 func (s sourceList) crumbs(p backupPath) []backupPath {
 	outermost := p.absolute()
 	for _, b := range s.current {
-		if p.Path != "" && choose.Within(b.LocalPath(), outermost) {
+		if p.Path != "" && subpath.Contains(b.LocalPath(), outermost) {
 			outermost = b.LocalPath()
 		}
 	}

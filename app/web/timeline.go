@@ -11,10 +11,10 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"coffer/backup/change"
-	"coffer/backup/choose"
 	"coffer/backup/report"
 	"coffer/internal/calendar"
 	"coffer/internal/human"
+	"coffer/internal/subpath"
 	"coffer/machine/catalog"
 )
 
@@ -183,7 +183,7 @@ func (d *dock) addTimeline(folder backupPath, points []catalog.TimelinePoint, in
 
 		// A deletion in another branch of the source has nothing to do with this folder.
 		at, here := folder.WithPath(i.Path).absolute(), folder.absolute()
-		if i.Kind == report.Ransomware || choose.Within(at, here) || choose.Within(here, at) {
+		if i.Kind == report.Ransomware || subpath.Contains(at, here) || subpath.Contains(here, at) {
 			d.Marks = append(d.Marks, m)
 		}
 	}

@@ -7,9 +7,9 @@ import (
 
 	"coffer/app/dismiss"
 	"coffer/backup/change"
-	"coffer/backup/choose"
 	"coffer/daemon"
 	"coffer/internal/advice"
+	"coffer/internal/subpath"
 	"coffer/machine"
 )
 
@@ -24,7 +24,7 @@ type openWarnings struct {
 func warningsAbout(m *machine.Machine, p backupPath) openWarnings {
 	unrelated := func(name string) bool {
 		other := backupPath{Path: name}.absolute()
-		return p.Machine != "" || !(choose.Within(other, p.absolute()) || choose.Within(p.absolute(), other))
+		return p.Machine != "" || !(subpath.Contains(other, p.absolute()) || subpath.Contains(p.absolute(), other))
 	}
 	return openWarnings{
 		Alerts:    slices.DeleteFunc(m.Alerts(), func(a change.Alert) bool { return unrelated(a.Source) }),

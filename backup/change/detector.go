@@ -19,6 +19,7 @@ import (
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/backup/tree"
+	"coffer/internal/subpath"
 )
 
 // DetectorConfig holds the machine-wide state that a [Detector] needs beyond its own repository.
@@ -430,7 +431,7 @@ func (o *Observation) continues(d deletionTally) bool {
 		return true
 	}
 	a, b := d.Summary.Deletion().Folder, o.summary.Deletion().Folder
-	return snapshot.Within(a, b) || snapshot.Within(b, a)
+	return subpath.Within(a, b) || subpath.Within(b, a)
 }
 
 func (d *Detector) warn(err error) {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"coffer/backup/snapshot"
+	"coffer/internal/subpath"
 )
 
 // The machine keeps one list of mount points for each source. Every backup hands it to the scanner and copies it into its
@@ -97,7 +98,7 @@ func (d *Detector) RecordMounts(s *snapshot.Snapshot, unread []snapshot.Unread) 
 			}
 			known := &r.Disks[i]
 			known.Missing = slices.ContainsFunc(unread, func(u snapshot.Unread) bool {
-				return u.Reason == snapshot.NotMounted && snapshot.Within(u.Path, name)
+				return u.Reason == snapshot.NotMounted && subpath.Within(u.Path, name)
 			})
 			known.Inherited = known.Inherited && known.Missing
 		}
@@ -131,11 +132,11 @@ func (j Journal) InheritDisks(s *snapshot.Snapshot, name string, isMounted, isRe
 		}
 		r.removeDisks(time.Time{}, func(d disk) bool {
 			dir := string(d.Path)
-			return d.Inherited && snapshot.Within(name, dir) && !lacks(dir) && slices.Contains(s.Mounts, dir)
+			return d.Inherited && subpath.Within(name, dir) && !lacks(dir) && slices.Contains(s.Mounts, dir)
 		})
 
 		for _, dir := range s.Mounts {
-			if !snapshot.Within(name, dir) || r.findDisk(dir) >= 0 {
+			if !subpath.Within(name, dir) || r.findDisk(dir) >= 0 {
 				continue
 			}
 			if mounted := isMounted(dir); mounted || (lacks(dir) && !isRestored(dir)) {

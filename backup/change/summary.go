@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"path"
 
-	"coffer/backup/snapshot"
+	"coffer/internal/subpath"
 )
 
 // Warning thresholds, in files.
@@ -116,7 +116,7 @@ func commonFolder(a, b string) string {
 	if a == "" || b == "" {
 		return cmp.Or(a, b)
 	}
-	for !snapshot.Within(a, b) {
+	for !subpath.Within(a, b) {
 		a = path.Dir(a)
 	}
 	return a

@@ -4,10 +4,10 @@ import (
 	"context"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"coffer/backup/snapshot"
+	"coffer/internal/subpath"
 )
 
 // Lookup reads the directories of the backups in one repository. [snapshot.Browser] documents the methods.
@@ -37,19 +37,10 @@ func (b Backup) SnapshotPath(path string) (name string, ok bool) {
 	return name, true
 }
 
-// Within reports whether path is dir or lies inside it. The comparison is purely lexical.
-func Within(dir, path string) bool {
-	_, ok := relativeName(dir, path)
-	return ok
-}
-
 // relativeName returns path relative to dir, with a leading slash.
 func relativeName(dir, path string) (name string, ok bool) {
-	rel, err := filepath.Rel(dir, path)
-	rel = filepath.ToSlash(rel)
-
-	// filepath.IsLocal would refuse some Linux names on Windows.
-	if err != nil || strings.HasPrefix(rel+"/", "../") {
+	rel, ok := subpath.Rel(dir, path)
+	if !ok {
 		return "", false
 	}
 	if rel == "." {

@@ -15,6 +15,7 @@ import (
 
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
+	"coffer/internal/subpath"
 )
 
 func day(n int) time.Time { return time.Date(2026, 1, n, 0, 0, 0, 0, time.UTC) }
@@ -43,7 +44,7 @@ func (r *repository) Stat(_ context.Context, s *snapshot.Snapshot, name string) 
 
 	dir := snapshot.Entry{Type: "dir"}
 	for _, file := range slices.Sorted(maps.Keys(files)) {
-		if snapshot.Within(name, file) {
+		if subpath.Within(name, file) {
 			dir.Count++
 			dir.Content = append(dir.Content, sha256.Sum256(fmt.Append(nil, file, files[file].Content)))
 		}
@@ -56,7 +57,7 @@ func (r *repository) Stat(_ context.Context, s *snapshot.Snapshot, name string) 
 
 func (r *repository) Walk(_ context.Context, s *snapshot.Snapshot, name string, fn func(string, snapshot.Entry) error) error {
 	for _, file := range slices.Sorted(maps.Keys(r.files[s])) {
-		if !Within(name, file) {
+		if !subpath.Contains(name, file) {
 			continue
 		}
 		if err := fn(file, r.files[s][file]); err != nil {

@@ -11,6 +11,7 @@ import (
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/internal/human"
+	"coffer/internal/subpath"
 )
 
 // Gap is a reason why a plan may have missing or outdated files. It carries no hint, since hints depend on the front
@@ -177,7 +178,7 @@ func (c *chooser) checkNoBackup(ctx context.Context, top Selection) {
 		if c.PathOf != nil {
 			path = c.PathOf(source)
 		}
-		if Within(top.Path, path) {
+		if subpath.Contains(top.Path, path) {
 			g := NoBackup(source)
 			g.Path = path
 			g.Other = c.backupWithExcludedFiles(ctx, source, path)

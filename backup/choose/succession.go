@@ -8,6 +8,7 @@ import (
 
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
+	"coffer/internal/subpath"
 )
 
 // Unrestored returns a gap for each predecessor's backup of source that may have files which a machine lacks, newest first.
@@ -82,12 +83,12 @@ func (c *chooser) checkUnrestored(ctx context.Context, sel Selection) {
 	for _, source := range own.Sources {
 		for _, g := range Unrestored(&successor, source, earlier) {
 			switch {
-			case !Within(g.Other.LocalPath(), own.LocalPath()):
-			case Within(sel.Path, g.Path):
+			case !subpath.Contains(g.Other.LocalPath(), own.LocalPath()):
+			case subpath.Contains(sel.Path, g.Path):
 				c.gaps = append(c.gaps, g)
-			case Within(g.Path, sel.Path) && mayDiffer(ctx, sel, g.Other):
+			case subpath.Contains(g.Path, sel.Path) && mayDiffer(ctx, sel, g.Other):
 				// Suggest no more than the user has asked for.
-				if !Within(c.Path, g.Path) {
+				if !subpath.Contains(c.Path, g.Path) {
 					g.Path = sel.Path
 				}
 				c.gaps = append(c.gaps, g)

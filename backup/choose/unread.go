@@ -13,6 +13,7 @@ import (
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/internal/human"
+	"coffer/internal/subpath"
 )
 
 // checkUnread reports the paths in p that its backup did not read, as the snapshot lists them, and whether others
@@ -25,7 +26,7 @@ func (c *chooser) checkUnread(ctx context.Context, p Selection) {
 		c.checkUnreadSelection(ctx, p, u)
 	}
 	for _, u := range p.Backup.Unread {
-		if u.Path != p.Name && snapshot.Within(p.Name, u.Path) && !p.Skips(u.Path, true) {
+		if u.Path != p.Name && subpath.Within(p.Name, u.Path) && !p.Skips(u.Path, true) {
 			c.checkUnreadPath(ctx, p.Backup, u)
 		}
 	}
@@ -195,7 +196,7 @@ type PathCopy struct {
 func copyIn(b Backup, name string) (r PathCopy, ok bool) {
 	u, _ := b.UnreadAt(name)
 	olderInside := slices.ContainsFunc(b.Unread, func(inner snapshot.Unread) bool {
-		return inner.Path != name && snapshot.Within(name, inner.Path)
+		return inner.Path != name && subpath.Within(name, inner.Path)
 	})
 	r = PathCopy{Backup: b, Time: u.Time, Exact: !u.Partial && !u.MaybeNewer && !olderInside, order: u.Order}
 	if !u.Order.IsZero() {

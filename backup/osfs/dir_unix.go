@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"coffer/backup/tree"
+	"coffer/internal/eintr"
 	"coffer/internal/env"
 	"coffer/internal/safepath"
 )
@@ -100,7 +101,7 @@ func list(fd int, buf []byte, names *[]string) error {
 	}
 
 	for {
-		n, err := retryInt(func() (int, error) { return unix.ReadDirent(fd, buf) })
+		n, err := eintr.RetryInt(func() (int, error) { return unix.ReadDirent(fd, buf) })
 		if n <= 0 || err != nil {
 			return err
 		}
@@ -121,7 +122,7 @@ func (d *Dir) Stat(name string, e *tree.Entry) error {
 	if name == "" {
 		err = unix.Fstat(fd, &st)
 	} else {
-		err = retry(func() error { return unix.Fstatat(fd, name, &st, unix.AT_SYMLINK_NOFOLLOW) })
+		err = eintr.Retry(func() error { return unix.Fstatat(fd, name, &st, unix.AT_SYMLINK_NOFOLLOW) })
 	}
 	if err != nil {
 		return err
@@ -269,24 +270,5 @@ func readlink(dirfd int, name string) (string, error) {
 }
 
 func openat(dirfd int, name string, flags int, mode uint32) (fd int, err error) {
-	return retryInt(func() (int, error) { return unix.Openat(dirfd, name, flags, mode) })
-}
-
-// retry repeats a system call that a signal interrupted.
-func retry(call func() error) error {
-	for {
-		if err := call(); err != unix.EINTR {
-			return err
-		}
-	}
-}
-
-// retryInt is like retry, for a system call that returns a number.
-func retryInt(call func() (int, error)) (int, error) {
-	for {
-		n, err := call()
-		if err != unix.EINTR {
-			return n, err
-		}
-	}
+	return eintr.RetryInt(func() (int, error) { return unix.Openat(dirfd, name, flags, mode) })
 }

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"coffer/backup/tree"
+	"coffer/internal/eintr"
 )
 
 // File is an open regular file.
@@ -75,7 +76,7 @@ func (f *File) Read(b []byte) (n int, err error) {
 	}
 
 	startWriteback(f.fd, len(b))
-	n, err = retryInt(func() (int, error) { return unix.Read(f.fd, b) })
+	n, err = eintr.RetryInt(func() (int, error) { return unix.Read(f.fd, b) })
 	if err != nil {
 		return 0, fmt.Errorf("reading: %w", err)
 	}
@@ -87,7 +88,7 @@ func (f *File) Read(b []byte) (n int, err error) {
 
 func (f *File) ReadAt(b []byte, off int64) (n int, err error) {
 	for n < len(b) {
-		k, err := retryInt(func() (int, error) { return unix.Pread(f.fd, b[n:], off+int64(n)) })
+		k, err := eintr.RetryInt(func() (int, error) { return unix.Pread(f.fd, b[n:], off+int64(n)) })
 		if err != nil {
 			return n, fmt.Errorf("reading: %w", err)
 		}
@@ -110,7 +111,7 @@ func (f *File) Seek(off int64, whence int) (int64, error) {
 // WriteAt implements [io.WriterAt].
 func (f *File) WriteAt(b []byte, off int64) (done int, err error) {
 	for done < len(b) {
-		n, err := retryInt(func() (int, error) { return unix.Pwrite(f.fd, b[done:], off+int64(done)) })
+		n, err := eintr.RetryInt(func() (int, error) { return unix.Pwrite(f.fd, b[done:], off+int64(done)) })
 		if err != nil {
 			return done, fmt.Errorf("writing: %w", err)
 		}

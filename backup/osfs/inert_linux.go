@@ -4,8 +4,10 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 
+	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 )
 
@@ -34,19 +36,19 @@ func isNosuid(fd handle) bool {
 // initAllowsSetuid reports whether the mount with the given ID in the table own also appears in the table ofInit, and
 // lacks nosuid there. Both tables have the format of proc_pid_mountinfo(5).
 func initAllowsSetuid(id, own, ofInit string) (allows bool) {
-	// The fields from the device to the mount point are the same in both namespaces, whereas the IDs differ.
-	const device, options = 2, 5
-	var wanted []string
-	for line := range strings.Lines(own) {
-		if fields := strings.Fields(line); len(fields) > options && fields[0] == id {
-			wanted = fields[device:options]
-		}
+	// A table that cannot be parsed is empty.
+	ownMounts, _ := mountinfo.GetMountsFromReader(strings.NewReader(own), nil)
+	initMounts, _ := mountinfo.GetMountsFromReader(strings.NewReader(ofInit), nil)
+	i := slices.IndexFunc(ownMounts, func(m *mountinfo.Info) bool { return strconv.Itoa(m.ID) == id })
+	if i < 0 {
+		return false
 	}
 
-	// A later mount hides an earlier one.
-	for line := range strings.Lines(ofInit) {
-		if fields := strings.Fields(line); len(fields) > options && slices.Equal(fields[device:options], wanted) {
-			allows = !slices.Contains(strings.Split(fields[options], ","), "nosuid")
+	// The IDs differ between the namespaces. A later mount hides an earlier one.
+	wanted := ownMounts[i]
+	for _, m := range initMounts {
+		if m.Major == wanted.Major && m.Minor == wanted.Minor && m.Root == wanted.Root && m.Mountpoint == wanted.Mountpoint {
+			allows = !slices.Contains(strings.Split(m.Options, ","), "nosuid")
 		}
 	}
 	return allows

@@ -138,8 +138,8 @@ func MakeAll(path string) (*Dir, error) {
 // explainBrokenLink turns the "file exists" error that mkdir returns for a dangling symlink into a helpful one. Other
 // errors are returned unchanged.
 func explainBrokenLink(mkdirErr error) error {
-	var failed *fs.PathError
-	if !errors.As(mkdirErr, &failed) || MissingDirs(failed.Path) == 0 {
+	failed, ok := errors.AsType[*fs.PathError](mkdirErr)
+	if !ok || MissingDirs(failed.Path) == 0 {
 		return mkdirErr
 	}
 

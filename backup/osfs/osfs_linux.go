@@ -11,6 +11,7 @@ import (
 	"sync"
 	"unsafe"
 
+	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 
 	"coffer/backup/tree"
@@ -39,19 +40,13 @@ func mountRoot(fd int, name string) bool {
 // HoldsSnapshots reports whether a directory contains only older copies of files: it is a mount point of "coffer mount", the
 // btrfs subvolume of Snapper, or a read-only btrfs snapshot. dev is its device.
 func HoldsSnapshots(path string, dev uint64) bool {
-	text, err := os.ReadFile("/proc/self/mountinfo")
+	table, err := mountinfo.GetMounts(nil)
 	if err != nil {
 		return false
 	}
-
-	// In a line of mountinfo, the third field is the device, and the type of the file system follows " - ".
-	number := fmt.Sprintf("%d:%d", unix.Major(dev), unix.Minor(dev))
-	for line := range strings.Lines(string(text)) {
-		mount, kind, _ := strings.Cut(line, " - ")
-		fields := strings.Fields(mount)
-		isDevice := len(fields) > 2 && fields[2] == number
-		if isDevice && !strings.HasPrefix(kind, "btrfs ") {
-			return strings.HasPrefix(kind, "fuse.coffer ")
+	for _, m := range table {
+		if unix.Mkdev(uint32(m.Major), uint32(m.Minor)) == dev && m.FSType != "btrfs" {
+			return m.FSType == "fuse.coffer"
 		}
 	}
 

@@ -12,6 +12,7 @@ import (
 
 	"coffer/backup/choose"
 	"coffer/backup/snapshot"
+	"coffer/internal/subpath"
 )
 
 // Backup is a snapshot together with what is known about its key.
@@ -167,7 +168,7 @@ func newerKeyBackup(b Backup, last map[folder]Backup, related func(a, b string) 
 }
 
 // Overlap reports whether either path contains the other. The comparison is purely lexical.
-func Overlap(a, b string) bool { return choose.Within(a, b) || choose.Within(b, a) }
+func Overlap(a, b string) bool { return subpath.Contains(a, b) || subpath.Contains(b, a) }
 
 // AnyFolders makes [SplitUntrusted] compare backups across all folders. That is needed before using the settings in a
 // snapshot, because a forgery in any folder contains settings too.

@@ -3,7 +3,6 @@ package restore
 import (
 	"path/filepath"
 	"testing"
-	"time"
 
 	"go.uber.org/zap"
 	"golang.org/x/sys/unix"
@@ -69,10 +68,16 @@ func TestInertPrivilegesStayInert(t *testing.T) {
 
 			options := scan.Options{Path: f.dir, Log: zap.NewNop()}
 			if tt.savedEarly {
-				// A file that has changed just before a backup is read again by the next one.
-				time.Sleep(50 * time.Millisecond)
-				f.backup()
-				options.Parent = &f.saved.Root
+				// A file that has changed just before a backup is saved without its ctime, so the next one reads it again.
+				for {
+					f.backup()
+					options.Parent = &f.saved.Root
+					again, err := scan.Run(t.Context(), f.st, options)
+					must(t, err)
+					if again.Report.Read == 0 {
+						break
+					}
+				}
 			}
 			must(t, testmount.Mount("", f.dir, "", testmount.Remount|tt.from, ""))
 			var err error

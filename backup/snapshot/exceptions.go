@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"coffer/backup/internal/store"
+	"coffer/internal/subpath"
 )
 
 // Exceptions is what a backup knew to be wrong with its own snapshot, so that a restore need not infer it. All paths are
@@ -67,17 +68,11 @@ type Alert struct {
 	BeforeTime  time.Time `cbor:"5,keyasint"`
 }
 
-// Within reports whether the slash-separated path name is dir or lies below it.
-func Within(dir, name string) bool {
-	rest, ok := strings.CutPrefix(name, strings.TrimSuffix(dir, "/"))
-	return ok && (rest == "" || rest[0] == '/')
-}
-
 // UnreadAt returns the innermost entry of s.Unread that covers name. If there is none, then the backup has read name
 // itself, and the result has the order and time of s.
 func (s *Snapshot) UnreadAt(name string) (u Unread, unread bool) {
 	for _, u := range slices.Backward(s.Unread) {
-		if Within(u.Path, name) {
+		if subpath.Within(u.Path, name) {
 			return u, true
 		}
 	}
@@ -196,8 +191,8 @@ func collapseDeepest(byPath map[string]Unread) {
 
 // Without returns e for a copy of its snapshot from which the path name has been removed.
 func (e Exceptions) Without(name string) Exceptions {
-	e.Unread = slices.DeleteFunc(slices.Clone(e.Unread), func(u Unread) bool { return Within(name, u.Path) })
-	e.Mounts = slices.DeleteFunc(slices.Clone(e.Mounts), func(mount string) bool { return Within(name, mount) })
+	e.Unread = slices.DeleteFunc(slices.Clone(e.Unread), func(u Unread) bool { return subpath.Within(name, u.Path) })
+	e.Mounts = slices.DeleteFunc(slices.Clone(e.Mounts), func(mount string) bool { return subpath.Within(name, mount) })
 	return e
 }
 

@@ -18,6 +18,7 @@ import (
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/internal/human"
+	"coffer/internal/subpath"
 	"coffer/keyring"
 	"coffer/seal"
 	"coffer/upstream"
@@ -151,7 +152,7 @@ func (c *diskContents) completeSeparated() {
 	for i := range c.saved {
 		outer := &c.saved[i]
 		for _, inner := range c.saved {
-			nested := inner.lineage == outer.lineage && choose.Within(outer.selection.Path, inner.selection.Path)
+			nested := inner.lineage == outer.lineage && subpath.Contains(outer.selection.Path, inner.selection.Path)
 			if nested && inner.keyAge != outer.keyAge && !outer.sharesOutputDir(&inner) {
 				outer.selection = outer.selection.Including(inner.selection.Path)
 				c.notes = append(c.notes, fmt.Sprintf("%s was also saved %s, with another key. That copy is under %q.",
@@ -273,7 +274,7 @@ func (c *diskContents) choose(
 // folder. It is not shadowed if the new machine still lists b's folder as a separate source.
 func hiddenBySuccessor(b choose.Backup, folders []choose.Backup) bool {
 	return slices.ContainsFunc(folders, func(outer choose.Backup) bool {
-		return !b.Continues(outer.Snapshot) && choose.Within(outer.LocalPath(), b.LocalPath()) && !outer.ListsSource(b.Source)
+		return !b.Continues(outer.Snapshot) && subpath.Contains(outer.LocalPath(), b.LocalPath()) && !outer.ListsSource(b.Source)
 	})
 }
 

@@ -26,12 +26,12 @@ import (
 	"coffer/backup/policy"
 	"coffer/backup/report"
 	"coffer/backup/restore"
-	"coffer/backup/snapshot"
 	"coffer/internal/ask"
 	"coffer/internal/collector"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/internal/secret"
+	"coffer/internal/subpath"
 	"coffer/keyring"
 	"coffer/keyring/getkey"
 	"coffer/seal"
@@ -362,7 +362,7 @@ func restoreNewer(ctx context.Context, all diskContents, to string) error {
 func skipOutside(name string) func(string, bool) bool {
 	return func(other string, _ bool) bool {
 		other = path.Join("/", other)
-		return !snapshot.Within(name, other) && !snapshot.Within(other, name)
+		return !subpath.Within(name, other) && !subpath.Within(other, name)
 	}
 }
 

@@ -18,17 +18,14 @@ import (
 	"time"
 
 	"coffer/internal/durable"
+	"coffer/internal/servicectl"
 )
 
 // tpmDropIn is the systemd drop-in that gives the sandboxed service access to one TPM.
 const tpmDropIn = "/etc/systemd/system/" + unitName + ".d/tpm.conf"
 
 func systemctl(ctx context.Context, args ...string) error {
-	out, err := exec.CommandContext(ctx, "systemctl", args...).CombinedOutput()
-	if err != nil {
-		return fmt.Errorf("systemctl %s: %w: %s", strings.Join(args, " "), err, strings.TrimSpace(string(out)))
-	}
-	return nil
+	return servicectl.Run(ctx, "systemctl", args...)
 }
 
 // checkUnit returns an error if systemd has no unit for the server, as after "go install". It explains why a

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"coffer/internal/durable"
+	"coffer/internal/servicectl"
 )
 
 // Only macOS uses this file. Linux compiles it, so that it can be tested.
@@ -59,7 +60,7 @@ func enableAutostart(ctx context.Context, args []string) error {
 
 	// Try several times, because launchd refuses until it has removed the old agent.
 	for range 5 {
-		err = runCommand(ctx, "launchctl", "bootstrap", launchdDomain(), agentFile())
+		err = servicectl.Run(ctx, "launchctl", "bootstrap", launchdDomain(), agentFile())
 		if err == nil {
 			break
 		}
@@ -78,7 +79,7 @@ func disableAutostart() error {
 
 // unloadAutostart makes launchd end and forget the agent of this session.
 func unloadAutostart(ctx context.Context) {
-	_ = runCommand(ctx, "launchctl", "bootout", launchdDomain()+"/coffer") // it may not be loaded
+	_ = servicectl.Run(ctx, "launchctl", "bootout", launchdDomain()+"/coffer") // it may not be loaded
 }
 
 // Outdated reports whether the service runs an old copy of this program. Only Windows installs such a copy, so the

@@ -5,11 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"os/user"
 	"regexp"
 	"runtime"
-	"strings"
 	"time"
 
 	"coffer/internal/action"
@@ -19,6 +17,7 @@ import (
 	"coffer/internal/env"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
+	"coffer/internal/servicectl"
 )
 
 // RunsAtLogin reports whether this system runs the service only while the user is logged in. Other systems use systemd.
@@ -79,7 +78,7 @@ func startUnit(ctx context.Context) error {
 
 	// Lingering makes systemd run the units of a user who is not logged in.
 	lingers := disk.Exists("/var/lib/systemd/linger/"+me.Username) ||
-		runCommand(ctx, "loginctl", "--no-ask-password", "enable-linger", me.Username) == nil
+		servicectl.Run(ctx, "loginctl", "--no-ask-password", "enable-linger", me.Username) == nil
 
 	// systemctl needs the socket of the user's systemd. Without a login, it appears a moment after lingering begins.
 	socket := fmt.Sprintf("/run/user/%s/systemd/private", me.Uid)
@@ -189,17 +188,5 @@ func systemctl(ctx context.Context, args ...string) error {
 	if os.Geteuid() != 0 {
 		args = append([]string{"--user"}, args...)
 	}
-	return runCommand(ctx, "systemctl", append(args, "coffer.service")...)
-}
-
-// runCommand runs a program, and adds its output to the error.
-func runCommand(ctx context.Context, name string, args ...string) error {
-	cmd := exec.CommandContext(ctx, name, args...)
-	// After su or sudo, this variable is missing, and systemctl would not find the services of the user.
-	cmd.Env = append([]string{fmt.Sprint("XDG_RUNTIME_DIR=/run/user/", os.Geteuid())}, os.Environ()...)
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		return fmt.Errorf("%s %s: %w: %s", name, strings.Join(args, " "), err, strings.TrimSpace(string(out)))
-	}
-	return nil
+	return servicectl.Run(ctx, "systemctl", append(args, "coffer.service")...)
 }

@@ -9,13 +9,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"coffer/internal/env"
+	"coffer/internal/subpath"
 )
 
 // mountOf returns the innermost mount that contains path, or the zero value if the mount table cannot be read.
 func mountOf(path string) (found mount) {
 	table, _ := mounts()
 	for _, m := range table {
-		if len(m.path) >= len(found.path) && isWithin(path, m.path) {
+		if len(m.path) >= len(found.path) && subpath.Within(m.path, path) {
 			found = m
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"coffer/internal/env"
+	"coffer/internal/subpath"
 )
 
 // systemFstab lists the file systems that the system mounts by itself.
@@ -32,7 +33,7 @@ func MountPointsIn(dir string) map[string]MountPoint {
 	listed := readFstab(systemFstab)
 	all := make(map[string]MountPoint)
 	for _, m := range table {
-		if !isWithin(m.path, dir) {
+		if !subpath.Within(dir, m.path) {
 			continue
 		}
 

@@ -1,17 +1,14 @@
 package disk
 
 import (
-	"os"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"coffer/internal/env"
+	"coffer/internal/subpath"
 )
-
-// mountTable exists only on Linux.
-const mountTable = "/proc/self/mountinfo"
 
 // mount is a line of the mount table.
 type mount struct {
@@ -21,31 +18,6 @@ type mount struct {
 	kind     string // such as ext4
 	source   string // such as /dev/sda1
 	readOnly bool
-}
-
-// mounts returns the mount table, in the order of mounting.
-func mounts() (all []mount, err error) {
-	table, err := os.ReadFile(mountTable)
-	for line := range strings.Lines(string(table)) {
-		// proc_pid_mountinfo(5) describes the fields. Those after the dash are about the file system.
-		before, after, _ := strings.Cut(line, " - ")
-		ofMount, ofFS := strings.Fields(before), strings.Fields(after)
-		if len(ofMount) < 6 || len(ofFS) < 2 {
-			continue
-		}
-
-		// Both the mount and the file system have options, and either can be read-only.
-		options := strings.Split(ofMount[5]+","+ofFS[len(ofFS)-1], ",")
-		all = append(all, mount{
-			number:   ofMount[2],
-			root:     ofMount[3],
-			path:     unescape(ofMount[4]),
-			kind:     ofFS[0],
-			source:   unescape(ofFS[1]),
-			readOnly: slices.Contains(options, "ro"),
-		})
-	}
-	return all, err
 }
 
 // remote matches the types of network and userspace file systems.
@@ -74,7 +46,7 @@ func MountsAround(dir string) map[string]string {
 	around := make(map[string]string)
 	table, _ := mounts()
 	for _, m := range table {
-		if isWithin(dir, m.path) || isWithin(m.path, dir) {
+		if subpath.Within(m.path, dir) || subpath.Within(dir, m.path) {
 			around[m.path] += m.number + " " + m.root + "\n"
 		}
 	}
@@ -87,19 +59,14 @@ func MissingMount(dir, fstab string) string {
 	table, _ := mounts()
 	for _, e := range readFstab(fstab) {
 		mounted := slices.ContainsFunc(table, func(m mount) bool { return m.path == e.path })
-		if len(table) > 0 && e.path != "/" && isWithin(dir, e.path) && !mounted {
+		if len(table) > 0 && e.path != "/" && subpath.Within(e.path, dir) && !mounted {
 			return e.path
 		}
 	}
 	return ""
 }
 
-// isWithin reports whether file is dir, or is in dir.
-func isWithin(file, dir string) bool {
-	return strings.HasPrefix(file+"/", strings.TrimSuffix(dir, "/")+"/")
-}
-
-// unescape decodes escapes such as \040 in the mount table and \x20 in udev's files. Both are valid in Go string
+// unescape decodes escapes such as \040 in fstab and \x20 in udev's files. Both are valid in Go string
 // literals, so [strconv.Unquote] does the work.
 func unescape(s string) string {
 	if plain, err := strconv.Unquote(`"` + strings.ReplaceAll(s, `"`, `\"`) + `"`); err == nil {

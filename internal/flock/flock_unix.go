@@ -7,9 +7,11 @@ import (
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"coffer/internal/eintr"
 )
 
-// lock calls flock(2), and repeats the call if a signal interrupts it.
+// lock calls flock(2).
 func lock(f *os.File, wait, shared bool) error {
 	how := unix.LOCK_EX
 	if shared {
@@ -19,13 +21,9 @@ func lock(f *os.File, wait, shared bool) error {
 		how |= unix.LOCK_NB
 	}
 
-	for {
-		err := unix.Flock(int(f.Fd()), how)
-		switch {
-		case errors.Is(err, unix.EWOULDBLOCK):
-			return ErrLocked
-		case !errors.Is(err, unix.EINTR):
-			return err
-		}
+	err := eintr.Retry(func() error { return unix.Flock(int(f.Fd()), how) })
+	if errors.Is(err, unix.EWOULDBLOCK) {
+		return ErrLocked
 	}
+	return err
 }

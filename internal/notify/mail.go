@@ -38,8 +38,7 @@ func sendMail(ctx context.Context, n *config.Notify, f *secretCache, m Message) 
 	}
 	if err := server.DialAndSendWithContext(ctx, msg); err != nil {
 		err = fmt.Errorf("sending mail via %s: %w", c.Server, err)
-		var sent *mail.SendError
-		if errors.As(err, &sent) && !sent.IsTemp() {
+		if sent, ok := errors.AsType[*mail.SendError](err); ok && !sent.IsTemp() {
 			return &permanentError{err}
 		}
 		return err

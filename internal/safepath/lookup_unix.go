@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"coffer/internal/eintr"
 )
 
 // maxLinks is the number of symlinks that Linux follows in one path.
@@ -139,11 +141,11 @@ func (d *directory) moveTo(parent int, name string) error {
 	}
 	d.close()
 	d.fd = fd
-	return retry(func() error { return unix.Fstat(fd, &d.stat) })
+	return eintr.Retry(func() error { return unix.Fstat(fd, &d.stat) })
 }
 
 func (d *directory) lstat(name string) (st unix.Stat_t, err error) {
-	err = retry(func() error { return unix.Fstatat(d.fd, name, &st, unix.AT_SYMLINK_NOFOLLOW) })
+	err = eintr.Retry(func() error { return unix.Fstatat(d.fd, name, &st, unix.AT_SYMLINK_NOFOLLOW) })
 	return st, err
 }
 
@@ -154,18 +156,9 @@ func (d *directory) close() {
 }
 
 func openat(dir int, name string, flags int, perm fs.FileMode) (fd int, err error) {
-	err = retry(func() error {
+	err = eintr.Retry(func() error {
 		fd, err = unix.Openat(dir, name, flags|unix.O_CLOEXEC, uint32(perm.Perm()))
 		return err
 	})
 	return fd, err
-}
-
-// retry repeats a system call that a signal has interrupted.
-func retry(call func() error) error {
-	for {
-		if err := call(); err != unix.EINTR {
-			return err
-		}
-	}
 }

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"coffer/internal/eintr"
 )
 
 func restricted() bool { return os.Geteuid() == 0 }
@@ -106,7 +108,7 @@ func Mkdir(dir string, perm fs.FileMode) error {
 	}
 	dir = filepath.Clean(dir)
 	err := inDir(filepath.Dir(dir), func(parent int) error {
-		return retry(func() error { return unix.Mkdirat(parent, filepath.Base(dir), uint32(perm.Perm())) })
+		return eintr.Retry(func() error { return unix.Mkdirat(parent, filepath.Base(dir), uint32(perm.Perm())) })
 	})
 	return pathError("mkdir", dir, err)
 }

@@ -1,4 +1,4 @@
-// Package sleep provides a sleep that a context can cancel.
+// Package sleep provides a sleep that a context can cancel, and the delays between retries.
 package sleep
 
 import (
@@ -13,4 +13,13 @@ func For(ctx context.Context, d time.Duration) bool {
 	case <-time.After(d):
 	}
 	return ctx.Err() == nil
+}
+
+// Backoff returns first, doubled n times, but at most limit.
+func Backoff(first, limit time.Duration, n int) time.Duration {
+	n = max(n, 0)
+	if first > limit>>n {
+		return limit
+	}
+	return first << n
 }

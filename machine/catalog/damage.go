@@ -18,6 +18,7 @@ import (
 	"coffer/internal/advice"
 	"coffer/internal/config"
 	"coffer/internal/human"
+	"coffer/internal/subpath"
 )
 
 const (
@@ -145,7 +146,7 @@ func (cat *Catalog) findIntactCopy(ctx context.Context, entries []PlanEntry, pat
 // the deepest one decides.
 func snapshotFor(entries []PlanEntry, path string) choose.Backup {
 	for _, p := range slices.Backward(entries[1:]) {
-		if choose.Within(p.Path, path) {
+		if subpath.Contains(p.Path, path) {
 			return p.selection.Backup
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"coffer/backup/choose"
 	"coffer/backup/osfs"
 	"coffer/backup/report"
 	"coffer/backup/restore"
@@ -15,6 +14,7 @@ import (
 	"coffer/internal/advice"
 	"coffer/internal/config"
 	"coffer/internal/errhint"
+	"coffer/internal/subpath"
 )
 
 // dropMissingDisks keeps a restore in place out of the mount points of this machine's unmounted disks. Files written there
@@ -25,9 +25,9 @@ import (
 func (cat *Catalog) dropMissingDisks(plan Plan, o RestoreOptions) (Plan, error) {
 	for _, disk := range cat.Machine.KnownMountPoints() {
 		name := config.FolderName(disk)
-		named := choose.Within(disk, o.Path)
+		named := subpath.Contains(disk, o.Path)
 		switch {
-		case len(plan.Entries) == 0 || (!named && !choose.Within(o.Path, disk)) || isMountPoint(disk):
+		case len(plan.Entries) == 0 || (!named && !subpath.Contains(o.Path, disk)) || isMountPoint(disk):
 			continue
 		case named && (o.Force || (!o.Exact && !o.Missing)):
 			continue
@@ -42,7 +42,7 @@ func (cat *Catalog) dropMissingDisks(plan Plan, o RestoreOptions) (Plan, error) 
 			Hint: cat.missingDiskHint(disk, entryFor(plan.Entries, disk), o),
 		})
 
-		plan.Entries = slices.DeleteFunc(plan.Entries, func(p PlanEntry) bool { return choose.Within(disk, p.Path) })
+		plan.Entries = slices.DeleteFunc(plan.Entries, func(p PlanEntry) bool { return subpath.Contains(disk, p.Path) })
 		for i, p := range plan.Entries {
 			if inside, ok := pathIn(p.Snapshot, disk); ok {
 				plan.Entries[i].missingDisks = append(p.missingDisks, inside)
@@ -55,7 +55,7 @@ func (cat *Catalog) dropMissingDisks(plan Plan, o RestoreOptions) (Plan, error) 
 // fillsMissingDisk reports whether the user has asked for a restore into the place of an unmounted disk.
 func (cat *Catalog) fillsMissingDisk(o RestoreOptions) bool {
 	return o.To == "" && slices.ContainsFunc(cat.Machine.KnownMountPoints(), func(disk string) bool {
-		return choose.Within(disk, o.Path) && !isMountPoint(disk)
+		return subpath.Contains(disk, o.Path) && !isMountPoint(disk)
 	})
 }
 

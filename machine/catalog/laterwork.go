@@ -26,6 +26,7 @@ import (
 	"coffer/internal/disk"
 	"coffer/internal/human"
 	"coffer/internal/ignore"
+	"coffer/internal/subpath"
 	"coffer/machine"
 )
 
@@ -185,7 +186,7 @@ func (pf *preflight) findOnDisk(
 	}
 	earlier := make(map[string][]string)
 	for _, dir := range tops {
-		if choose.Within(top, dir) || choose.Within(dir, top) { // each disk and each nested source has its own Replaced
+		if subpath.Contains(top, dir) || subpath.Contains(dir, top) { // each disk and each nested source has its own Replaced
 			earlier[dir] = priorRestoreDirs(dir, p.Snapshot.Time)
 		}
 	}
@@ -301,7 +302,7 @@ func (pf *preflight) laterVersions(
 	restored = make(map[uint64]bool)
 	var walk snapshot.FileWalk
 	failed = walk.Walk(ctx, p.Repo().Browser, p.Snapshot, top, func(file string, e *tree.Entry) {
-		if choose.Within(p.Path, file) {
+		if subpath.Contains(p.Path, file) {
 			restored[snapshot.ContentHash(e)] = true
 		}
 		if keysDiffer {
@@ -320,7 +321,7 @@ func (pf *preflight) laterVersions(
 			if known >= 0 && v.seen.After(versions[file][known].seen) {
 				versions[file][known].seen = v.seen
 			}
-			if known >= 0 || e.Size == 0 || !choose.Within(p.Path, file) || restoreSkips(r, excluded, v.name) {
+			if known >= 0 || e.Size == 0 || !subpath.Contains(p.Path, file) || restoreSkips(r, excluded, v.name) {
 				return
 			}
 			if otherKey && unwritten[stamp{file, e.Size, e.Mtime}] {

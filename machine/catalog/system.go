@@ -8,13 +8,13 @@ import (
 	"path/filepath"
 	"slices"
 
-	"coffer/backup/choose"
 	"coffer/backup/report"
 	"coffer/backup/restore"
 	"coffer/backup/snapshot"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/human"
+	"coffer/internal/subpath"
 )
 
 // systemFolders lists the paths that hold the operating system: the Filesystem Hierarchy Standard directories,
@@ -32,7 +32,7 @@ var innerHomes = []string{"/usr/home", "/var/home", "/var/roothome"}
 
 // systemFolderOf returns the system folder that is or contains path, or "".
 func systemFolderOf(path string) string {
-	contains := func(folder string) bool { return choose.Within(folder, path) }
+	contains := func(folder string) bool { return subpath.Contains(folder, path) }
 	i := slices.IndexFunc(systemFolders, contains)
 	if i < 0 || slices.ContainsFunc(innerHomes, contains) {
 		return ""
@@ -62,7 +62,7 @@ func (cat *Catalog) dropSystemFolders(ctx context.Context, plan Plan) Plan {
 		p.skipsSystem = true
 		p.wanted = cat.foldersIn(ctx, p, innerHomes)
 		for _, inner := range plan.Entries {
-			if choose.Within(p.Path, inner.Path) && !coversSystem(inner.Path) {
+			if subpath.Contains(p.Path, inner.Path) && !coversSystem(inner.Path) {
 				p.wanted = append(p.wanted, inner.Path)
 			}
 		}
@@ -80,7 +80,7 @@ func (cat *Catalog) dropSystemFolders(ctx context.Context, plan Plan) Plan {
 func (cat *Catalog) foldersIn(ctx context.Context, p PlanEntry, folders []string) []string {
 	var found []string
 	for _, folder := range folders {
-		if !choose.Within(p.Path, folder) {
+		if !subpath.Contains(p.Path, folder) {
 			continue
 		}
 
@@ -108,7 +108,7 @@ func skipSystem(r *restore.Options, wanted []string) {
 		}
 
 		path := filepath.Join(r.To, name)
-		if !dir || !slices.ContainsFunc(wanted, func(inner string) bool { return choose.Within(path, inner) }) {
+		if !dir || !slices.ContainsFunc(wanted, func(inner string) bool { return subpath.Contains(path, inner) }) {
 			return true
 		}
 

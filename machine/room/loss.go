@@ -8,11 +8,11 @@ import (
 	"slices"
 	"time"
 
-	"coffer/backup/choose"
 	"coffer/backup/osfs"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/backup/tree"
+	"coffer/internal/subpath"
 	"coffer/machine"
 	"coffer/machine/catalog"
 )
@@ -284,8 +284,8 @@ func (inv inventory) assessLoss(ctx context.Context, d Deletion) (Loss, error) {
 
 func isDamage(err error) bool { return report.IsLost(err) || errors.Is(err, report.ErrVersion) }
 
-// inside is [choose.Within], by which a purge selects its files, except that nothing is inside "".
-func inside(dir, path string) bool { return dir != "" && choose.Within(dir, path) }
+// inside is [subpath.Contains], by which a purge selects its files, except that nothing is inside "".
+func inside(dir, path string) bool { return dir != "" && subpath.Contains(dir, path) }
 
 func (a *assessment) keep(e *tree.Entry, rekeyed bool) {
 	a.kept[snapshot.ContentHash(e)] = true

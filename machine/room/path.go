@@ -12,6 +12,7 @@ import (
 	"coffer/backup/maintenance"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
+	"coffer/internal/subpath"
 	"coffer/machine"
 	"coffer/machine/catalog"
 )
@@ -69,7 +70,7 @@ func (an *analyzer) largePaths(path string, u *snapshot.Usage) (found []Choice) 
 // SourceIn returns the name of a folder in the settings that is at or inside path, or "" if there is none.
 func SourceIn(m *machine.Machine, path string) string {
 	for _, f := range m.Settings.Folders {
-		if choose.Within(path, f.Path) {
+		if subpath.Contains(path, f.Path) {
 			return f.Name
 		}
 	}
@@ -108,7 +109,7 @@ func occurrences(
 ) (found []maintenance.Occurrence, err error) {
 	for _, s := range repo.Own(all) {
 		b := choose.Backup{Snapshot: s, LocalDir: catalog.LocalDir(s)}
-		if choose.Within(path, b.LocalPath()) {
+		if subpath.Contains(path, b.LocalPath()) {
 			found = append(found, maintenance.Occurrence{Snapshot: s, Name: "/"})
 			continue
 		}

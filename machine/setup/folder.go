@@ -34,8 +34,8 @@ func NewFolder(path string) (config.Folder, error) {
 	}
 
 	// Every backup would refuse such a link, so say so now.
-	var planted *safepath.LinkError
-	if _, err := safepath.Resolve(path); errors.As(err, &planted) {
+	_, resolveErr := safepath.Resolve(path)
+	if planted, ok := errors.AsType[*safepath.LinkError](resolveErr); ok {
 		return config.Folder{}, planted
 	}
 	if osfs.IsVaultServerAt(path) {

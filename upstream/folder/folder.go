@@ -525,8 +525,8 @@ func folderError(err error) error {
 
 // isAnyOf reports whether err is in a list of system errors.
 func isAnyOf(err error, list []syscall.Errno) bool {
-	var errno syscall.Errno
-	return errors.As(err, &errno) && slices.Contains(list, errno)
+	errno, ok := errors.AsType[syscall.Errno](err)
+	return ok && slices.Contains(list, errno)
 }
 
 // copyRange copies the first size bytes of src to w. Some file systems share the blocks instead of copying.

@@ -82,7 +82,7 @@ func (l *Lazy) open() (*Backend, error) {
 		return nil, fmt.Errorf("%w: %w", upstream.ErrUnavailable, err)
 	}
 	b, err := open(dir, l.mode, &l.health)
-	if refused := new(safepath.LinkError); errors.As(err, &refused) {
+	if refused, ok := errors.AsType[*safepath.LinkError](err); ok {
 		// Waiting or plugging in a disk would not help.
 		return nil, refused
 	}

@@ -3,11 +3,12 @@
 package folder
 
 import (
-	"errors"
 	"os"
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"coffer/internal/eintr"
 )
 
 // With noFollow, a reader does not follow a link or wait for a FIFO that somebody else has put into the folder.
@@ -40,12 +41,7 @@ func isDeleted(d *os.File) bool {
 func lockByte(file *os.File, n byte) (unlock func(), err error) {
 	fd := file.Fd()
 	flock := unix.Flock_t{Type: unix.F_WRLCK, Start: int64(n), Len: 1}
-	for {
-		err = unix.FcntlFlock(fd, lockWait, &flock)
-		if !errors.Is(err, syscall.EINTR) {
-			break
-		}
-	}
+	err = eintr.Retry(func() error { return unix.FcntlFlock(fd, lockWait, &flock) })
 
 	hasNoLocks := isAnyOf(err, []syscall.Errno{syscall.EINVAL, syscall.ENOLCK, syscall.EOPNOTSUPP})
 	if err != nil && !hasNoLocks {

@@ -23,6 +23,7 @@ import (
 	"coffer/internal/errhint"
 	"coffer/internal/secret"
 	"coffer/internal/serve"
+	"coffer/internal/sleep"
 	"coffer/internal/textfile"
 )
 
@@ -124,14 +125,14 @@ func dialSameUser(ctx context.Context, network, address string) (net.Conn, error
 		return nil, err
 	}
 
-	for wait := time.Millisecond; ctx.Err() == nil; wait = min(2*wait, time.Second) {
+	for try := 0; ctx.Err() == nil; try++ {
 		owner := serve.PeerUID(conn.LocalAddr().String(), conn.RemoteAddr().String())
 		switch owner {
 		case strconv.Itoa(os.Geteuid()):
 			return conn, nil
 		case "":
 			// The program has not accepted the connection yet.
-			time.Sleep(wait)
+			sleep.For(ctx, sleep.Backoff(time.Millisecond, time.Second, try))
 		default:
 			conn.Close()
 			return nil, fmt.Errorf("the program at %s belongs to another user (ID %s)", address, owner)

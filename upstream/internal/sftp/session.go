@@ -186,8 +186,8 @@ func request[T any](ctx context.Context, s *session, fn func() (T, error)) (valu
 
 // isServerReply reports whether err stems from a server reply, which means that the connection still works.
 func isServerReply(err error) bool {
-	var status *sftp.StatusError
-	return errors.As(err, &status) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) ||
+	_, isStatus := errors.AsType[*sftp.StatusError](err)
+	return isStatus || errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) ||
 		err == io.EOF || errors.Is(err, upstream.ErrDamaged)
 }
 

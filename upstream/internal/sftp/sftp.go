@@ -592,8 +592,8 @@ func (b *Backend) diskResponds(ctx context.Context, s *session, failed string) b
 
 // isFailure reports whether err is the generic SFTP status SSH_FX_FAILURE.
 func isFailure(err error) bool {
-	var status *sftp.StatusError
-	return errors.As(err, &status) && status.FxCode() == sftp.ErrSSHFxFailure
+	status, ok := errors.AsType[*sftp.StatusError](err)
+	return ok && status.FxCode() == sftp.ErrSSHFxFailure
 }
 
 func (b *Backend) EventuallyConsistent() bool { return b.config.CloudDrive }
