@@ -251,8 +251,13 @@ linters:
           list-mode: lax
           allow: [coffer/vault/ppss]
         no-commands: # they return typed errors, and the layers above add the advice; see machine.HintOf
-          files: ["${base-path}/{proxy,seal,upstream,vault/protocol}/**", "!$test"]
-          deny: [{pkg: coffer/internal/action, desc: storage and protocols know nothing about commands}]
+          files:
+            - "${base-path}/{backup,keyring,proxy,seal,upstream,vault}/**"
+            - "!$test"
+            - "!${base-path}/keyring/getkey/*.go" # prompts
+            - "!${base-path}/backup/change/journal.go" # words the warnings that are part of a backup's report
+            - "!${base-path}/backup/snapshot/forget.go"
+          deny: [{pkg: coffer/internal/action, desc: "the engine, storage and protocols know nothing about commands"}]
         vault-client: # the client must not link the server
           files: ["${base-path}/vault/client/**", "!$test"]
           deny: [{pkg: coffer/raftstore}, {pkg: coffer/vault/node}, {pkg: coffer/vault/internal/ledger}]

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"coffer/internal/action"
+	"coffer/internal/errhint"
 	"coffer/vault/client"
 	"coffer/vault/protocol"
 )
@@ -47,11 +49,20 @@ type PasswordStatus struct {
 // MaxTries is the number of wrong guesses after which a password stops working.
 const MaxTries = protocol.GuessBudget
 
+// parseGroup is like [protocol.ParseGroup], but its error says where a group comes from.
+func parseGroup(text string) (*protocol.Group, error) {
+	group, err := protocol.ParseGroup(text)
+	if errors.Is(err, protocol.ErrNotGroup) {
+		err = errhint.Reword(err, fmt.Sprintf("this is not the output of %q or %q", action.PrintClusterGroup, action.PrintGroup))
+	}
+	return group, err
+}
+
 // parseVaults parses [Config.Vaults].
 func parseVaults(texts []string) (map[protocol.VaultID]protocol.Group, error) {
 	vaults := make(map[protocol.VaultID]protocol.Group)
 	for _, text := range texts {
-		group, err := client.ParseGroup(text)
+		group, err := parseGroup(text)
 		if err != nil {
 			return nil, fmt.Errorf("%w: Vaults: %v", ErrInput, err)
 		}
@@ -119,7 +130,7 @@ func (c *call) selectVault(ctx context.Context) (id protocol.VaultID, addresses 
 	if err != nil {
 		return id, nil, accountError("Group", err)
 	}
-	group, err := client.ParseGroup(text)
+	group, err := parseGroup(text)
 	if err != nil {
 		return id, nil, fmt.Errorf("%w: Account.Group: %v", ErrInput, err)
 	}

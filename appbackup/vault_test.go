@@ -3,6 +3,7 @@ package appbackup
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -352,4 +353,11 @@ func TestRightPasswordKeepsItsTries(t *testing.T) {
 
 	server.vault.SetTime(server.vault.Now().Add(24 * time.Hour))
 	wantTriesLeft(t, newPhone(t, drive, account), 8)
+}
+
+func TestParseGroupNamesItsSource(t *testing.T) {
+	_, err := parseGroup("coffer-group-1.AAAA")
+	if !errors.Is(err, protocol.ErrNotGroup) || !strings.Contains(err.Error(), `not the output of "coffer`) {
+		t.Errorf("got %v", err)
+	}
 }

@@ -191,7 +191,7 @@ func targetProblem(st *Status, t *TargetStatus, now time.Time) (p problem.Proble
 
 	if t.Unresponsive {
 		p.Text = fmt.Sprintf("%q is offline. Nothing has reached it%s.", t.Name, since)
-		p.Hint = open.UnresponsiveHint
+		p.Hint = advice.Say(open.UnresponsiveHint)
 		p.After = failingGrace
 		return p, true
 	}

@@ -231,7 +231,7 @@ func failingHeadline(st *Status) (h Headline, failing bool) {
 			return Headline{
 				State: "waiting",
 				Text:  fmt.Sprintf("%q is offline", t.Name),
-				Hint:  open.UnresponsiveHint,
+				Hint:  advice.Say(open.UnresponsiveHint),
 			}, true
 		}
 		if t.unreachable {

@@ -21,8 +21,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"coffer/internal/action"
-	"coffer/internal/advice"
 	"coffer/internal/durable"
 	"coffer/internal/errhint"
 	"coffer/internal/flock"
@@ -142,6 +140,9 @@ func (r *Ring) read() (State, error) {
 	return s, nil
 }
 
+// ErrKeyFileDamaged means that this machine's key file cannot be decoded.
+var ErrKeyFileDamaged = errors.New("the key file is damaged")
+
 // readState reads a key file, rejecting one that is corrupt, in a newer format or readable by other users.
 func readState(file string) (State, error) {
 	raw, err := os.ReadFile(file)
@@ -160,8 +161,7 @@ func readState(file string) (State, error) {
 	// The error of the decoder is not reported, because it may contain a part of a key.
 	var s State
 	if json.Unmarshal(raw, &s) != nil || !s.profileIsValid() {
-		err := fmt.Errorf("%s is damaged", file)
-		return State{}, errhint.Advise(err, advice.Do("Rename this file, then recover the key", action.Recover))
+		return State{}, errhint.Reword(ErrKeyFileDamaged, file+" is damaged")
 	}
 	return s, nil
 }

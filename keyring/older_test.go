@@ -159,7 +159,7 @@ func TestNewestCardIsFound(t *testing.T) {
 		syncRing(t, r, b, target)
 		repo := Repository(b, r.Key().Repository(target).RepositoryID())
 		cards[address] = client.Card{Address: address, Code: protocol.NewCode()}
-		must(t, SaveCard(ctx, repo, cards[address]))
+		must(t, SaveCard(ctx, repo, cards[address], "coffer recover"))
 		return repo
 	}
 	want := func(address string) {

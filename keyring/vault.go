@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"coffer/internal/action"
 	"coffer/internal/jsonkeep"
 	"coffer/seal"
 	"coffer/upstream"
@@ -32,13 +31,13 @@ func Vault(dir string, keys ...seal.Key) *client.Client {
 
 // SaveCard stores the card (the vault's address and a secret code) next to the backups in b, so that the disk and the
 // password are enough for a recovery. b must be on the user's own disk, because anyone with the card can use up the
-// limited password attempts.
-func SaveCard(ctx context.Context, b upstream.Backend, card client.Card) error {
+// limited password attempts. The file tells its reader to run the given command.
+func SaveCard(ctx context.Context, b upstream.Backend, card client.Card, command string) error {
 	if there, _ := loadCard(ctx, b); there != nil && *there == card {
 		return nil
 	}
 
-	text := fmt.Sprintf("This card and your password open these backups: %s\n\n%s\n", action.Recover, card)
+	text := fmt.Sprintf("This card and your password open these backups: %s\n\n%s\n", command, card)
 	return put(ctx, b, cardName, []byte(text), upstream.PutOptions{})
 }
 

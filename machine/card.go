@@ -81,7 +81,7 @@ func saveCard(ctx context.Context, t *Target, card client.Card, maxAge time.Dura
 			return err
 		}
 	}
-	if err := keyring.SaveCard(ctx, repo, card); err != nil {
+	if err := keyring.SaveCard(ctx, repo, card, action.Recover.String()); err != nil {
 		return err
 	}
 	return t.Update(func(s *State) {

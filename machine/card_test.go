@@ -60,7 +60,7 @@ func TestCardOnHomeDisk(t *testing.T) {
 
 	// A card that is there already follows a replacement, even if this machine has no record of it.
 	repo, err := target.BackupKeys().NewestBackend(t.Context())
-	testfiles.Must(t, errors.Join(err, keyring.SaveCard(t.Context(), repo, card)))
+	testfiles.Must(t, errors.Join(err, keyring.SaveCard(t.Context(), repo, card, "coffer recover")))
 	card.Code = "next"
 	testfiles.Must(t, saveCard(t.Context(), target, card, 0))
 	if target.State().CardChecksum != cardChecksum(card) || m.DisksSuffice(card) || len(m.ExposedCards()) != 1 {

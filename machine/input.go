@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"coffer/backup"
+	"coffer/backup/osfs"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/internal/action"
@@ -107,7 +108,15 @@ func (m *Machine) readSource(
 	case errors.Is(err, fs.ErrNotExist) && !disk.Exists(f.Path):
 		err = errhint.Advise(err, MissingSourceHint(f.Path))
 	}
-	return s, r, err
+	return s, r, adviseIfVaultServer(f, err)
+}
+
+// adviseIfVaultServer adds the remedy to err if it says that f holds the keys of a vault server.
+func adviseIfVaultServer(f config.Folder, err error) error {
+	if errors.Is(err, osfs.ErrVaultServer) {
+		return errhint.Do(err, "Stop backing it up", action.RemoveFolder.For(f.Path))
+	}
+	return err
 }
 
 // readCommand is [Machine.readSource] for the output of a command.
@@ -144,7 +153,8 @@ func (m *Machine) PreviewBackup(ctx context.Context, t *Target, f config.Folder)
 	o := m.BackupInput(f, m.AccessKeyFiles()...)
 	o.Targets = m.targetIDs()
 	apps.IncludeUndumped(ctx, m.Settings, repo, f.Path, &o)
-	return repo.PreviewBackup(ctx, o)
+	preview, err := repo.PreviewBackup(ctx, o)
+	return preview, adviseIfVaultServer(f, err)
 }
 
 // FindExcluded scans f without backing it up, and returns the files that a backup would exclude along with the size of the
@@ -156,7 +166,7 @@ func (m *Machine) FindExcluded(ctx context.Context, f config.Folder) (report.Exc
 	if err == nil && excluded.Partial {
 		err = ctx.Err()
 	}
-	return excluded, err
+	return excluded, adviseIfVaultServer(f, err)
 }
 
 // FolderContaining returns the name of a folder whose backups would contain a file at path, or "" if there is none.

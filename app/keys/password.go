@@ -394,7 +394,7 @@ func TryPassword(ctx context.Context, s *op.Session, m *machine.Machine, file st
 		return err
 	}
 	if err := checkup.PasswordError(m, report); err != nil {
-		return errhint.Advise(fmt.Errorf("correct, but %w", err), errhint.Of(err).Or(checkup.SeeFriendsHint))
+		return errhint.Advise(fmt.Errorf("correct, but %w", err), machine.HintOf(err).Or(checkup.SeeFriendsHint))
 	}
 	s.Done("Correct.")
 	return nil

@@ -361,7 +361,7 @@ func backupGaps(r *report.Report) (gaps []report.Gap) {
 // UnreadableHint returns what the user can do about a path that a backup could not read. It is empty for most causes.
 func UnreadableHint(f report.FileError) advice.Hint {
 	if f.Cause == report.CauseNotMounted {
-		return report.MissingDiskHint(config.FolderName(f.Path))
+		return machine.MissingDiskHint(config.FolderName(f.Path))
 	}
 	return nil
 }

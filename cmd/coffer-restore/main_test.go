@@ -39,7 +39,7 @@ func TestInteractiveKeyEntry(t *testing.T) {
 	card, err := client.ParseCard("127.0.0.1:1 7521-CE1D-1GXJ-3HNY")
 	keys := seal.NewKey().Repository(seal.NewID())
 	_, e := keyring.SyncProfile(t.Context(), b, keys, keyring.NewProfile(keys, "vm", time.Now()))
-	err = errors.Join(err, e, keyring.SaveCard(t.Context(), keyring.Repository(b, keys.RepositoryID()), card))
+	err = errors.Join(err, e, keyring.SaveCard(t.Context(), keyring.Repository(b, keys.RepositoryID()), card, "coffer recover"))
 	if err != nil {
 		t.Fatal(err)
 	}

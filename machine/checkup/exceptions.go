@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"coffer/backup/report"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/config"
@@ -25,7 +24,7 @@ func missingDisks(m *machine.Machine) (found problem.List) {
 				ID:     fmt.Sprintf("%s:%s", problem.MissingDisk, path),
 				Kind:   problem.MissingDisk,
 				Folder: f.Name,
-				Hint:   report.MissingDiskHint(name),
+				Hint:   machine.MissingDiskHint(name),
 			}
 			found = append(found, p.WithReason(name+" is not backed up", "its disk is not mounted"))
 		}

@@ -12,7 +12,6 @@ import (
 
 	"coffer/internal/action"
 	"coffer/internal/advice"
-	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/internal/problem"
 	"coffer/keyring"
@@ -36,7 +35,7 @@ func Vault(ctx context.Context, m *machine.Machine, grace time.Duration) (*clien
 	f := &vaultFindings{Machine: m, hasPaper: m.Ring.Profile().Has(keyring.MethodPaper)}
 	r, err := v.Check(ctx)
 	if err != nil {
-		f.Fail(problem.Vault, err, errhint.Of(err))
+		f.Fail(problem.Vault, err, machine.HintOf(err))
 		return nil, f.List
 	}
 
@@ -101,7 +100,7 @@ func VaultVote(m *machine.Machine) (found problem.List) {
 	switch {
 	case errors.Is(err, client.ErrNoVault):
 	case err != nil:
-		found.Fail(problem.Vault, err, errhint.Of(err))
+		found.Fail(problem.Vault, err, machine.HintOf(err))
 	case oldKeyVotes:
 		found.Inform(problem.Vault, nil, `your old key still has your vote in the vault. %q explains how to move it`, action.ShowFriends)
 	}

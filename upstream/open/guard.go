@@ -11,7 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"coffer/internal/advice"
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/env"
@@ -32,7 +31,7 @@ const (
 )
 
 // UnresponsiveHint is the remedy for [upstream.ErrUnresponsive].
-var UnresponsiveHint = advice.Say("Check its server and the network. If you remount it, also restart the service.")
+const UnresponsiveHint = "Check its server and the network. If you remount it, also restart the service."
 
 // Guard protects the calls to one folder against a hung network share. It is safe for concurrent use.
 //
@@ -257,7 +256,7 @@ func (g *Guard) overdue(ctx context.Context) error {
 	}
 
 	err := errhint.Reword(errors.Join(upstream.ErrUnresponsive, ctx.Err()), g.dir+" is not responding")
-	return errhint.Advise(err, UnresponsiveHint)
+	return errhint.With(err, UnresponsiveHint)
 }
 
 // startProbe probes the share in the background, unless a probe is already pending.

@@ -8,8 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"coffer/internal/action"
-	"coffer/internal/errhint"
 	"coffer/vault/internal/friends"
 	"coffer/vault/protocol"
 )
@@ -33,20 +31,11 @@ func (c *Client) Group(ctx context.Context) (*protocol.Group, error) {
 	return group, err
 }
 
-// ParseGroup is like [protocol.ParseGroup], but its error says where a group comes from.
-func ParseGroup(text string) (*protocol.Group, error) {
-	group, err := protocol.ParseGroup(text)
-	if errors.Is(err, protocol.ErrNotGroup) {
-		err = errhint.Reword(err, fmt.Sprintf("this is not the output of %q or %q", action.PrintClusterGroup, action.PrintGroup))
-	}
-	return group, err
-}
-
 // JoinGroup joins a vault without contacting any server. text is an encoded [protocol.Group], whose member list becomes
 // the root of trust. Later lists must descend from it through signed changes. The error is [ErrOtherVault] if this
 // machine already uses a different vault.
 func (c *Client) JoinGroup(text string) error {
-	group, err := ParseGroup(text)
+	group, err := protocol.ParseGroup(text)
 	if err != nil {
 		return err
 	}

@@ -178,10 +178,3 @@ func TestJoinGroupKeepsVault(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
-
-func TestParseGroupNamesItsSource(t *testing.T) {
-	_, err := client.ParseGroup("coffer-group-1.AAAA")
-	if !errors.Is(err, protocol.ErrNotGroup) || !strings.Contains(err.Error(), `not the output of "coffer`) {
-		t.Errorf("got %v", err)
-	}
-}

@@ -13,8 +13,6 @@ import (
 
 	"coffer/backup/osfs"
 	"coffer/backup/tree"
-	"coffer/internal/action"
-	"coffer/internal/errhint"
 	"coffer/internal/ignore"
 )
 
@@ -245,7 +243,7 @@ func (s *scanner) list(n *dirNode, prev *tree.Entry) (exists bool, err error) {
 		return false, fmt.Errorf("%s: %w", n.path, err)
 	}
 	if errors.Is(err, osfs.ErrVaultServer) {
-		return false, errhint.Do(err, "Stop backing it up", action.RemoveFolder.For(n.path))
+		return false, err
 	}
 	vanished := errors.Is(err, fs.ErrNotExist) && n.parent != nil && !n.unreadable && !s.mounts.has(n.parent, path.Base(n.path))
 	if isTarget || vanished {
