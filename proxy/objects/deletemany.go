@@ -97,11 +97,14 @@ func (s *Store) deleteBatch(ctx context.Context, batch []*deletion) error {
 //
 // It records the failure of a version in its err field, and returns an error that applies to all.
 func (s *Store) deleteVersions(ctx context.Context, batch []*deletion) error {
+	var resolving keyLocks
 	var lookups errgroup.Group
 	lookups.SetLimit(parallelDeletes)
 	for _, d := range batch {
 		lookups.Go(func() error {
-			d.err = s.findFiles(ctx, d)
+			if d.err = s.resolveInTurn(ctx, &resolving, d.loc); d.err == nil {
+				d.err = s.findFiles(ctx, d)
+			}
 			return nil
 		})
 	}
@@ -127,12 +130,20 @@ func (s *Store) deleteVersions(ctx context.Context, batch []*deletion) error {
 	return c.Commit()
 }
 
+// resolveInTurn calls [Store.resolve] for one version of a key at a time. That may update the rows of all its versions, so a
+// concurrent call could replace a row by one that lacks its lock.
+func (s *Store) resolveInTurn(ctx context.Context, turns *keyLocks, loc location) error {
+	unlock, err := turns.lock(ctx, lockName(loc.bucket, loc.key))
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	return s.resolve(ctx, loc)
+}
+
 // findFiles looks up the row of d and all its files, including those that the index does not reference. It fails if
 // the version is locked.
 func (s *Store) findFiles(ctx context.Context, d *deletion) (err error) {
-	if err := s.resolve(ctx, d.loc); err != nil {
-		return err
-	}
 	if err := s.checkLock(ctx, d); err != nil {
 		return err
 	}

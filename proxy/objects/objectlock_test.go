@@ -1,7 +1,10 @@
 package objects
 
 import (
+	"context"
 	"errors"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -59,6 +62,58 @@ func TestGiveUpLockedVersion(t *testing.T) {
 	}
 	s.must(s.GiveUp(t.Context()))
 	s.must(s.CheckIntact(t.Context()))
+}
+
+// slowKeyListings is a backend that counts and delays the listings of one key.
+type slowKeyListings struct {
+	upstream.ObjectBackend
+	prefix string
+	count  atomic.Int64
+}
+
+func (b *slowKeyListings) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+	if prefix == b.prefix {
+		b.count.Add(1)
+		time.Sleep(20 * time.Millisecond)
+	}
+	return b.ObjectBackend.List(ctx, prefix, after, fn)
+}
+
+// A new gateway respects the locks that the replica lacks, also before its comparison.
+func TestBulkDeletionDuringTakeover(t *testing.T) {
+	dir := t.TempDir()
+	old, ctx := newReplicatedStore(t, ""), t.Context()
+	old.must(old.SetBucketOptions(ctx, "bucket", BucketOptions{}, BucketOptions{ObjectLock: true}))
+	old.must(old.put("replicated", nil))
+	old.Maintain(ctx)
+
+	var requests []DeleteRequest
+	for _, size := range []int64{1, old.maxRewrite + 1} {
+		old.must(old.put("key", []byte(strings.Repeat("x", int(size)))))
+		v := old.find("key")
+		old.must(old.SetLock(ctx, v, func(l *objectlock.Lock) error {
+			l.Hold = objectlock.On
+			return nil
+		}))
+		requests = append(requests, DeleteRequest{Bucket: "bucket", Key: "key", ID: v.Object.Version})
+	}
+
+	listings := &slowKeyListings{ObjectBackend: old.faults, prefix: old.keyPrefix(old.keys.HashName("bucket", "key"))}
+	s := &testStore{t: t, config: old.config, faults: old.faults}
+	s.config.Dir, s.config.Backend, s.config.ServeEarly = dir, listings, true
+	s.config.Epoch = func(context.Context) (uint64, uint64, error) { return 2, 2, nil }
+	s.open()
+	defer s.Close()
+
+	_, failures := s.DeleteMany(ctx, requests)
+	for _, err := range failures {
+		if !errors.Is(err, objectlock.ErrHeld) {
+			t.Errorf("got %v", err)
+		}
+	}
+	if n := listings.count.Load(); n != 1 || !s.IsTakingOver() {
+		t.Errorf("the store has caught up with the key %d times; taking over: %v", n, s.IsTakingOver())
+	}
 }
 
 // expireAll runs a rule by which all objects have expired after the given number of days.
