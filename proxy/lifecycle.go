@@ -9,6 +9,7 @@ import (
 	"coffer/proxy/internal/index"
 	"coffer/proxy/internal/lifecycle"
 	"coffer/proxy/internal/s3"
+	"coffer/proxy/objects"
 )
 
 // setTransitionHeader sends Amazon's default, which OpenTofu waits for. It has no effect, because there are no transitions.
@@ -65,11 +66,18 @@ func setExpirationHeader(h http.Header, rq *request, o *index.Object) {
 	}
 }
 
-// setAbortHeaders says when a rule aborts the upload u.
+// setAbortHeaders says when the upload u is aborted, if a rule covers it. No rule can extend [objects.MaxUploadAge].
 func setAbortHeaders(h http.Header, rq *request, u *index.Upload) {
 	rules, _ := rq.bucketSettings.Rules() // as above
-	if d := rules.UploadDeadline(rq.key, time.Unix(0, u.Started)); !d.Time.IsZero() {
-		h.Set("X-Amz-Abort-Date", s3.HTTPTime(d.Time))
-		h.Set("X-Amz-Abort-Rule-Id", s3.EscapePath(d.RuleID))
+	started := time.Unix(0, u.Started)
+	d := rules.UploadDeadline(rq.key, started)
+	if d.Time.IsZero() {
+		return
 	}
+
+	if latest := started.Add(objects.MaxUploadAge); latest.Before(d.Time) {
+		d.Time = latest
+	}
+	h.Set("X-Amz-Abort-Date", s3.HTTPTime(d.Time))
+	h.Set("X-Amz-Abort-Rule-Id", s3.EscapePath(d.RuleID))
 }

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"net/http"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -56,6 +57,15 @@ func TestRulesAreRefused(t *testing.T) {
 	}
 }
 
+func TestAbortDateIsWithinAWeek(t *testing.T) {
+	w := newBucket(t)
+	w.must(lifecycleRequest("<AbortIncompleteMultipartUpload><DaysAfterInitiation>30</DaysAfterInitiation></AbortIncompleteMultipartUpload>"), 200)
+	started := w.must(testRequest{method: "POST", path: "/bucket/key", query: "uploads"}, 200)
+	if date, err := http.ParseTime(started.header.Get("X-Amz-Abort-Date")); err != nil || time.Until(date) > objects.MaxUploadAge {
+		t.Errorf("got %v: %v", date, err)
+	}
+}
+
 func TestExpirer(t *testing.T) {
 	w := newBucket(t)
 	e, host := w.endpoint, &testHost{held: true}
@@ -107,6 +117,30 @@ func newLockedBucket(t *testing.T) *rawClient {
 	return w
 }
 
+func TestAnonymousReaderSeesNoLockOrExpiry(t *testing.T) {
+	w := newLockedBucket(t)
+	err := w.endpoint.Write(t.Context(), func(ctx context.Context, s *objects.Store) error {
+		return s.SetBucketOptions(ctx, "bucket", objects.BucketOptions{ObjectLock: true}, objects.BucketOptions{ObjectLock: true, PublicReads: true})
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.must(lifecycleRequest("<Expiration><Days>1</Days></Expiration>"), 200)
+	w.must(testRequest{method: "PUT", path: "/bucket/key", header: header("X-Amz-Acl", "public-read", "X-Amz-Object-Lock-Legal-Hold", "ON",
+		"X-Amz-Object-Lock-Mode", "GOVERNANCE", "X-Amz-Object-Lock-Retain-Until-Date", "2090-01-01T00:00:00Z")}, 200)
+
+	for _, method := range []string{"GET", "HEAD"} {
+		signed, anonymous := w.must(testRequest{method: method, path: "/bucket/key"}, 200), w.unsigned(method, "/bucket/key", "")
+		for _, name := range []string{"Expiration", "Object-Lock-Legal-Hold", "Object-Lock-Mode", "Object-Lock-Retain-Until-Date"} {
+			name = "X-Amz-" + name
+			if signed.header.Get(name) == "" || anonymous.status != 200 || anonymous.header.Get(name) != "" {
+				t.Errorf("%s, %s: %q with a signature, and %d %q without", method, name,
+					signed.header.Get(name), anonymous.status, anonymous.header.Get(name))
+			}
+		}
+	}
+}
+
 func TestMCRulesAndLocks(t *testing.T) {
 	mc := testuser.Program(t, "mc")
 	t.Parallel()
@@ -153,7 +187,8 @@ func TestRulesAndLocksLikeMinIO(t *testing.T) {
 	server := testminio.Start(t)
 	s.env = append(s.env, "AWS_ENDPOINT_URL=http://"+strings.TrimPrefix(server.Endpoint, "http://"),
 		"AWS_ACCESS_KEY_ID="+server.Access, "AWS_SECRET_ACCESS_KEY="+server.Secret)
-	s.run("python3", "-c", "import boto3; boto3.client('s3').create_bucket(Bucket='bucket', ObjectLockEnabledForBucket=True)")
+	s.run("python3", "-c", "import boto3, os; boto3.client('s3', endpoint_url=os.environ['AWS_ENDPOINT_URL'])"+
+		".create_bucket(Bucket='bucket', ObjectLockEnabledForBucket=True)")
 	if want := s.run("python3", script); got != want {
 		t.Errorf("the gateway answers\n%s\nand MinIO\n%s", got, want)
 	}

@@ -15,11 +15,11 @@ import (
 )
 
 const (
-	// maxUploadAge is the age at which an abandoned upload is removed.
-	maxUploadAge = 7 * 24 * time.Hour
+	// MaxUploadAge is the age at which an abandoned upload is removed.
+	MaxUploadAge = 7 * 24 * time.Hour
 
 	// orphanUploadAge is the age at which an upload unknown to the index is removed. The extra day allows for clock skew.
-	orphanUploadAge = maxUploadAge + 24*time.Hour
+	orphanUploadAge = MaxUploadAge + 24*time.Hour
 )
 
 // newUploadID returns an ID that sorts by time, so that a key's uploads are listed in the order they started. Its
@@ -156,10 +156,10 @@ func (s *Store) endUploads(ctx context.Context, match func(bucket string, u *ind
 	})
 }
 
-// expireUploads removes the unfinished uploads that are older than maxUploadAge.
+// expireUploads removes the unfinished uploads that are older than MaxUploadAge.
 func (s *Store) expireUploads(ctx context.Context) error {
 	return s.endUploads(ctx, func(_ string, u *index.Upload) bool {
-		return time.Since(time.Unix(0, u.Started)) >= maxUploadAge
+		return time.Since(time.Unix(0, u.Started)) >= MaxUploadAge
 	})
 }
 

@@ -1,8 +1,10 @@
 """Sends requests about lifecycle rules and Object Lock, and prints each answer, so that two servers can be compared."""
 import datetime
+import os
 import boto3
 
-s3 = boto3.client('s3')
+# Older releases of boto3 ignore the variable.
+s3 = boto3.client('s3', endpoint_url=os.environ['AWS_ENDPOINT_URL'])
 locked, plain = {'Bucket': 'bucket'}, {'Bucket': 'plain'}
 
 
