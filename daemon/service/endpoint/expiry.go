@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"coffer/internal/action"
@@ -15,11 +16,15 @@ import (
 	"coffer/machine"
 	"coffer/proxy"
 	"coffer/proxy/objects"
+	"coffer/upstream"
 )
 
 const (
 	// newRulePeriod is how long a new or changed lifecycle rule is listed, like a mass deletion.
 	newRulePeriod = 7 * 24 * time.Hour
+
+	// maxNewRules is how many of a bucket's new rules are described.
+	maxNewRules = 3
 
 	// A lag of the expiry's clock is listed above listedLag. It is a warning only above suspiciousLag, because a computer that was
 	// off over the weekend has one too.
@@ -39,10 +44,19 @@ func (h expiryHost) MayExpire(bucket string) bool {
 	return !moving && h.service.Machine().ExpiryHold(bucket) == ""
 }
 
-// TargetSkew stores a test object to learn the target's time. A full target refuses that just when expiry is needed most, and
-// then counts as one without a clock of its own.
 func (h expiryHost) TargetSkew(ctx context.Context) (time.Duration, error) {
-	skew, err := machine.Probe(ctx, h.target.ObjectBackend())
+	return skewOf(ctx, h.target.ObjectBackend())
+}
+
+// skewOf stores a test object to learn the time of b. A full target refuses that just when expiry is needed most, and then counts
+// as one without a clock of its own.
+func skewOf(ctx context.Context, b upstream.Backend) (time.Duration, error) {
+	// A cloud drive dates files by the writer's clock, and may not show the test object for an hour.
+	if b.EventuallyConsistent() {
+		return 0, nil
+	}
+
+	skew, err := machine.Probe(ctx, b)
 	if machine.IsWriteRefused(err) {
 		return 0, nil
 	}
@@ -99,14 +113,28 @@ func newRules(bucket string, rules []proxy.Rule, now time.Time) problem.List {
 	}
 
 	newest := slices.MaxFunc(rules, func(a, b proxy.Rule) int { return a.Set.Compare(b.Set) })
-	text := fmt.Sprintf("The access key %q has set a lifecycle rule in the bucket %q that deletes %s.", newest.AccessKey, bucket, newest.Expires)
-	if others := len(rules) - 1; others > 0 {
-		text += fmt.Sprintf(" %s new as well.", human.IsOrAre(others, "other rule"))
+
+	// Harmless rules must not crowd out those that delete current objects.
+	slices.SortStableFunc(rules, func(a, b proxy.Rule) int {
+		switch {
+		case a.Current == b.Current:
+			return b.Set.Compare(a.Set)
+		case a.Current:
+			return -1
+		}
+		return 1
+	})
+	var sentences []string
+	for _, r := range rules[:min(len(rules), maxNewRules)] {
+		sentences = append(sentences, fmt.Sprintf("The access key %q has set a lifecycle rule in the bucket %q that deletes %s.", r.AccessKey, bucket, r.Expires))
+	}
+	if others := len(rules) - maxNewRules; others > 0 {
+		sentences = append(sentences, human.IsOrAre(others, "other rule")+" new as well.")
 	}
 	return problem.List{{
 		ID:   fmt.Sprint("rule:", bucket, ":", newest.Set.UnixMilli()),
 		Kind: problem.Lifecycle, Severity: problem.Warning, Once: true, Urgent: true,
-		Text: text, Anonymized: "a bucket of the S3 gateway has a new lifecycle rule",
+		Text: strings.Join(sentences, " "), Anonymized: "a bucket of the S3 gateway has a new lifecycle rule",
 		Hint: advice.Say("If you did not expect this, remove the rule with an S3 client, and replace that access key."),
 	}}
 }
