@@ -189,10 +189,12 @@ func bucketKey(name string) config.S3Key {
 }
 
 // KeysOf returns the access keys that may use a bucket. The best one for an application comes first, which is one that
-// can write to this bucket and no other.
+// can write to this bucket and no other. One that may bypass governance comes last, because it would defeat the locks.
 func KeysOf(s3 *config.S3, bucket string) []config.S3Key {
 	rank := func(k config.S3Key) int {
 		switch {
+		case k.Rights == "bypass":
+			return 3
 		case !slices.Equal(k.Buckets, []string{bucket}):
 			return 2
 		case k.Rights == "read":

@@ -7,6 +7,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"coffer/app/cli"
+	"coffer/app/gateway"
 	"coffer/internal/config"
 	"coffer/test/clitest"
 )
@@ -107,5 +108,15 @@ func TestUsage(t *testing.T) {
 	p.WaitForOutput(cli.ExitOK, "1 object and 5.0 kB in 2 old versions at", "coffer", "status")
 	if got := app.Contents(); len(got) != 1 || len(got["kept"]) != 1000 {
 		t.Errorf("the bucket has %d objects left", len(got))
+	}
+}
+
+func TestBypassKeyIsNotSuggested(t *testing.T) {
+	s3 := &config.S3{Keys: []config.S3Key{
+		{AccessKey: "admin", Buckets: []string{"app"}, Rights: "bypass"},
+		{AccessKey: "app", Buckets: []string{"app"}, Rights: "write"},
+	}}
+	if keys := gateway.KeysOf(s3, "app"); len(keys) != 2 || keys[0].AccessKey != "app" {
+		t.Errorf("got %v", keys)
 	}
 }
