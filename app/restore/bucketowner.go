@@ -39,8 +39,10 @@ func (o bucketOwner) TurnOnLock(ctx context.Context, bucket string, isEmpty bool
 	}
 	if err != nil {
 		o.session.Warn("Object Lock could not be turned on for %q: %v", bucket, err)
+		return false, ctx.Err()
 	}
-	return err == nil, ctx.Err()
+	o.session.Done("The bucket %q has Object Lock again, as in the backup.", bucket)
+	return true, nil
 }
 
 // ConfirmRules suggests declining, because a rule may be what has deleted the objects.

@@ -58,6 +58,9 @@ func TestRestoreLocksAndRules(t *testing.T) {
 	if got, err := app.GetBucketLifecycle(ctx, "app"); err != nil || len(got.Rules) != 1 {
 		t.Errorf("the rules are %v: %v", got, err)
 	}
+
+	app.Delete("held")
+	u.WantOutput("has lifecycle rules", cli.ExitOK, "restore", "/s3/app")
 }
 
 func TestRoutineExpiryIsNoMassDeletion(t *testing.T) {

@@ -311,7 +311,7 @@ func (cat *Catalog) restoreBucket(ctx context.Context, f config.Folder, plan Pla
 		return done, err
 	}
 
-	done.Notes = slices.Concat(plan.Notes, done.Notes, b.offeredNotes(), cat.repairNotes(cat.openedAt))
+	done.Notes = slices.Concat(plan.Notes, done.Notes, b.offeredNotes(), b.rulesNotes(written), cat.repairNotes(cat.openedAt))
 	done.Reminder, err = cat.markRewound(plan, o, bucketUndoID)
 	return done, err
 }

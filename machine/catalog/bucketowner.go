@@ -79,3 +79,15 @@ func (b *bucketRestore) offeredNotes() (notes []report.Gap) {
 	}
 	return notes
 }
+
+// rulesNotes warns that the bucket's rules may delete the restored objects again. That would be routine, and raise no alert.
+func (b *bucketRestore) rulesNotes(written bucket.Result) []report.Gap {
+	if !b.HasRules || written.Created+written.Replaced == 0 {
+		return nil
+	}
+	return []report.Gap{{
+		Kind: report.Skipped,
+		Text: fmt.Sprintf("The bucket %q has lifecycle rules, which also apply to the restored objects.", b.folder.Bucket),
+		Hint: advice.Say("If a rule has deleted them, remove it with an S3 client, or it will do so again."),
+	}}
+}

@@ -74,6 +74,7 @@ func (r *Restore) Reinstate(ctx context.Context, s Setting) error {
 // offer moves the settings that need the owner from saved to r.Offered, unless the bucket has its own in now.
 func (r *Restore) offer(saved, now Settings) {
 	r.HasObjectLock = now[ObjectLock] != ""
+	r.HasRules = now[Lifecycle] != ""
 	r.Offered = make(Settings)
 	for _, s := range []Setting{ObjectLock, Lifecycle} {
 		if saved[s] != "" && now[s] == "" {

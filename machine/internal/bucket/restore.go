@@ -86,6 +86,9 @@ type Restore struct {
 	// HasObjectLock means that restored objects get their locks. The caller sets it after turning Object Lock on.
 	HasObjectLock bool
 
+	// HasRules means that the bucket had lifecycle rules before the restore.
+	HasRules bool
+
 	Failed   []report.FileError // objects or folders that the snapshot cannot supply, by their path in it
 	Unstable []string           // paths of the objects that the backup could not read, and of which it has an earlier copy
 
