@@ -124,9 +124,10 @@ func newRules(bucket string, rules []proxy.Rule, now time.Time) problem.List {
 		}
 		return 1
 	})
-	var sentences []string
-	for _, r := range rules[:min(len(rules), maxNewRules)] {
-		sentences = append(sentences, fmt.Sprintf("The access key %q has set a lifecycle rule in the bucket %q that deletes %s.", r.AccessKey, bucket, r.Expires))
+	first := rules[0]
+	sentences := []string{fmt.Sprintf("The access key %q has set a lifecycle rule in the bucket %q that deletes %s.", first.AccessKey, bucket, first.Expires)}
+	for _, r := range rules[1:min(len(rules), maxNewRules)] {
+		sentences = append(sentences, fmt.Sprintf("Another new rule, from %q, deletes %s.", r.AccessKey, r.Expires))
 	}
 	if others := len(rules) - maxNewRules; others > 0 {
 		sentences = append(sentences, human.IsOrAre(others, "other rule")+" new as well.")
