@@ -94,6 +94,9 @@ func splitV2Query(q url.Values) (headers http.Header, parameters string, err err
 				return nil, "", s3.ErrInvalidArgument.WithMessage("The parameter %q is not valid as an HTTP header.", name)
 			}
 			headers.Set(name, strings.TrimSpace(value))
+		case hidesV2Parameter(value):
+			return nil, "", s3.ErrAccessDenied.WithMessage(
+				"Signature version 2 is ambiguous with this value of %q. Please use AWS4-HMAC-SHA256 (s3v4).", name)
 		case slices.Contains(v2Parameters, name):
 			parameters += separator + name
 			if value != "" {
@@ -106,6 +109,15 @@ func splitV2Query(q url.Values) (headers http.Header, parameters string, err err
 		}
 	}
 	return headers, parameters, nil
+}
+
+// hidesV2Parameter reports whether value would be signed like a shorter value and a further parameter. Values are signed without
+// escaping, so the holder of a URL could drop its versionId by moving that into the preceding value.
+func hidesV2Parameter(value string) bool {
+	return slices.ContainsFunc(strings.Split(value, "&")[1:], func(rest string) bool {
+		name, _, _ := strings.Cut(rest, "=")
+		return slices.Contains(v2Parameters, name)
+	})
 }
 
 // v2Headers returns the lines of the signed text that lie between the method and the path.

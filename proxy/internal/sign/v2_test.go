@@ -54,3 +54,20 @@ func TestVerifyV2URL(t *testing.T) {
 		})
 	}
 }
+
+// A URL for one version must not open the current one.
+func TestV2ParametersCannotBeMerged(t *testing.T) {
+	r := httptest.NewRequest("GET", "http://gateway/bucket/key?response-content-disposition=R%26D&versionId=1", nil)
+	r = signer.PreSignV2(*r, "anna", "secret", 3600, false)
+	if _, err := verifier.Verify(r); err != nil {
+		t.Fatal(err)
+	}
+
+	q := r.URL.Query()
+	q.Del("versionId")
+	q.Set("response-content-disposition", "R&D&versionId=1")
+	r.URL.RawQuery = q.Encode()
+	if _, err := verifier.Verify(r); !errors.Is(err, s3.ErrAccessDenied) {
+		t.Errorf("got %v", err)
+	}
+}
