@@ -196,6 +196,7 @@ func (s *service) run(ctx context.Context, hup <-chan os.Signal) error {
 	group.Go(func() error { return s.recheckSettings(ctx) })
 	group.Go(func() error { return s.updateSystemdStatus(ctx) })
 	go power.KeepAwake(ctx, s.Busy)
+	go s.adjustPriority(ctx)
 
 	// Keep pinging the systemd watchdog while the components shut down for a relocation. If one hangs, Alive stops
 	// the pings.

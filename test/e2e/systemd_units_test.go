@@ -38,9 +38,36 @@ func TestUnits(t *testing.T) {
 		coffer backup
 		test "$(coffer restore /usr/lib/modules/test/module --to -)" = code`)
 	checkMetadata(b, b.Machine, "/srv/data/all", "root")
+	checkPriority(b.Machine, "--system")
+	alice.Env = append(alice.Env, "SSH_AUTH_SOCK=/home/alice/agent")
+	checkPriority(alice.Machine, "--user")
 	checkTargetFailsAlone(b)
 	checkHookProcesses(b.Machine, "/srv/shop", "--user alice")
 	checkHookProcesses(alice.Machine, "/home/alice/shop", "")
+}
+
+// checkPriority checks that a service has a background priority unless its S3 gateway is on. manager is a flag of systemctl.
+func checkPriority(m *testuser.Machine, manager string) {
+	show := "systemctl " + manager + " show coffer --property "
+	weights := "echo $(" + show + "CPUWeight,IOWeight --value)."
+	niceValues := "echo nice $(ps -L -o nice= -p $(" + show + "MainPID --value) | sort -u)."
+	wait := func(script, want string) { m.WaitForOutput(0, want, "bash", "-c", script) }
+
+	wait(weights, "20 20.")
+	wait(niceValues, "nice 10.")
+
+	m.Must("coffer", "s3", "add", "shop", "--no-backup")
+	wait(weights, "100 100.")
+
+	// Only a restart lowers the nice value without privileges, which the test's root may lack too.
+	m.Must("systemctl", manager, "restart", "coffer")
+	m.Must("coffer", "s3", "on")
+	wait(weights, "100 100.")
+	wait(niceValues, "nice 0.")
+
+	m.Must("coffer", "s3", "off", "--yes")
+	wait(weights, "20 20.")
+	wait(niceValues, "nice 10.")
 }
 
 // checkHookProcesses has a service run hooks and a dump that start servers, of which only that of a successful hook may

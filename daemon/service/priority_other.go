@@ -1,0 +1,7 @@
+//go:build !linux
+
+package service
+
+import "context"
+
+func (*service) adjustPriority(context.Context) {}
