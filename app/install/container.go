@@ -295,11 +295,7 @@ func ApplyContainerSettings(ctx context.Context, s *op.Session, c *ContainerSett
 	// The lost container is still recorded as the gateway's owner, and may have moved the objects after its last
 	// backup.
 	if isNew && m.Settings.S3.Listen != "" {
-		if err := endpoint.FollowMoves(ctx, m); err != nil {
-			return nil, err
-		}
-		const takeOver = true
-		if err := gateway.Claim(ctx, s, m, takeOver); err != nil {
+		if m, err = c.takeOverGateway(ctx, s, m); err != nil {
 			return nil, err
 		}
 	}
@@ -329,6 +325,24 @@ func ApplyContainerSettings(ctx context.Context, s *op.Session, c *ContainerSett
 		}
 	}
 	return s.OpenToWrite()
+}
+
+// takeOverGateway makes a new container the owner of the gateway's objects. It returns the machine with the new settings.
+func (c ContainerSettings) takeOverGateway(ctx context.Context, s *op.Session, m *machine.Machine) (*machine.Machine, error) {
+	if err := endpoint.FollowMoves(ctx, m); err != nil {
+		return nil, err
+	}
+	const takeOver = true
+	if err := gateway.Claim(ctx, s, m, takeOver); err != nil {
+		return nil, err
+	}
+
+	// The takeover has dropped the bucket's key if its secret is revoked. The status reports that only while the settings have it.
+	m, err := s.OpenToWrite()
+	if err != nil || c.bucket == "" {
+		return m, err
+	}
+	return gateway.EnableInContainer(s, m, c.bucket, c.secret)
 }
 
 // cacheSizeFromEnv returns the size of the gateway's cache, or nil if the variable is not set.

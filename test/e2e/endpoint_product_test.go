@@ -297,6 +297,34 @@ func TestContainerWithoutBackup(t *testing.T) {
 	run("COFFER_NO_BACKUP=true", "/s3/photos is no longer backed up", "status")
 }
 
+// A new container whose variables have a revoked secret fails its status until the user accepts that secret again.
+func TestContainerWithRevokedSecret(t *testing.T) {
+	need.Slow(t)
+	need.Mounts(t)
+	need.Programs(t, "ip")
+	t.Parallel()
+	m := newMachine(t)
+	m.Sh("mkdir objects volume; coffer container key >paper.key")
+	m.Env = append(m.Env, "COFFER_CONFIG="+m.Path("volume/coffer.toml"), "HOME="+m.Path("volume"),
+		"COFFER_TARGETS="+m.Path("objects"), "COFFER_BUCKET=photos", "COFFER_NO_BACKUP=true",
+		"COFFER_SECRET_KEY=first-secret", "COFFER_PAPER_KEY_FILE="+m.Path("paper.key"))
+	start := func(variable string) *testuser.Process {
+		return m.Start("unshare", "--net", "sh", "-c", "ip link set lo up && "+variable+" exec coffer container")
+	}
+
+	m.Must("coffer", "container", "--empty", m.Path("objects"))
+	container := start("COFFER_SECRET_KEY=second-secret")
+	container.WaitUntil("the bucket", func() bool { return strings.Contains(container.Log(), "is ready") })
+	m.Must("coffer", "s3", "key", "add", "other") // this stores all keys
+	container.Kill()
+
+	m.Sh("rm -r volume; mkdir volume")
+	start("")
+	m.WaitForOutput(1, "coffer s3 key restore photos", "coffer", "status")
+	m.WaitForOutput(0, "works again", "coffer", "s3", "key", "restore", "photos")
+	m.wantRun(0, []string{"first-secret"}, "s3", "env", "--key", "photos")
+}
+
 // A container without a bucket watches its folder, survives Kubernetes' fsGroup, and says what a lost volume leaves to do.
 func TestContainerWatchesFolder(t *testing.T) {
 	need.Slow(t)
