@@ -125,12 +125,18 @@ func confirmRemoval(ctx context.Context, s *op.Session, b daemon.BucketStatus, k
 		return errhint.With(op.Usagef("this would delete the bucket %q with all its objects", b.Name), "Run the command in a terminal. "+op.YesFlagHint)
 	}
 
-	if b.Objects.Count+b.OldVersions.Count > 0 {
+	switch {
+	case b.OldVersions.Count > 0:
 		s.Note("The bucket has %s and %s.", b.Objects.Describe("object"), b.OldVersions.Describe("old version"))
+	case b.Objects.Count > 0:
+		s.Note("The bucket has %s.", b.Objects.Describe("object"))
 	}
-	if b.BackedUp {
+	switch {
+	case o.DeleteBackups:
+		s.Note("Its backups will be deleted too, so its objects cannot be restored.")
+	case b.BackedUp:
 		s.Note("Its backups lack old versions, and what was written after the last one.")
-	} else {
+	default:
 		s.Note("It is not backed up, so its objects cannot be restored.")
 	}
 	typed, err := s.AskField(ctx, "", ask.Field{Label: fmt.Sprintf("To delete the bucket and all its objects, type %q", b.Name)})

@@ -401,7 +401,8 @@ func planGatewayOnly(s *op.Session, plan *setupPlan, schedule []string) error {
 	}
 
 	*plan = setupPlan{settings: config.Settings{Schedule: schedule, Folders: []config.Folder{folder}}}
-	s.Suggest(advice.Do("Only coffer's settings will be backed up, and the buckets that you add afterwards", action.AddBucket))
+	s.Suggest(advice.Do(fmt.Sprintf("Only the folder of coffer's settings, %s, will be backed up, and the buckets that you add", dir),
+		action.AddBucket))
 	return nil
 }
 
