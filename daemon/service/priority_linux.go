@@ -85,10 +85,5 @@ func setWeights(ctx context.Context, serves bool) error {
 	if serves {
 		weight = normalWeight
 	}
-	manager := "--user"
-	if os.Geteuid() == 0 {
-		manager = "--system"
-	}
-	return runCommand(ctx, "systemctl", manager, "set-property", "--runtime", "coffer.service",
-		fmt.Sprint("CPUWeight=", weight), fmt.Sprint("IOWeight=", weight))
+	return systemctl(ctx, "set-property", "--runtime", fmt.Sprint("CPUWeight=", weight), fmt.Sprint("IOWeight=", weight))
 }

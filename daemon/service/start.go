@@ -180,13 +180,14 @@ func hasSystemd() bool {
 	return err == nil
 }
 
-// systemctl runs systemctl with args on the unit of this user.
-func systemctl(ctx context.Context, args ...string) error {
+// systemctl applies a command of systemctl to the unit of this user.
+func systemctl(ctx context.Context, command string, args ...string) error {
 	if !hasSystemd() {
 		return ErrNoSystemd
 	}
+	args = append([]string{command, "coffer.service"}, args...)
 	if os.Geteuid() != 0 {
 		args = append([]string{"--user"}, args...)
 	}
-	return servicectl.Run(ctx, "systemctl", append(args, "coffer.service")...)
+	return servicectl.Run(ctx, "systemctl", args...)
 }
