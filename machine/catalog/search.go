@@ -7,6 +7,7 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"coffer/backup/snapshot"
@@ -29,13 +30,21 @@ type SearchResult struct {
 // own files come first, followed by files in snapshots imported from other machines. A nonzero until excludes
 // snapshots made after that time. On error, Search still returns the matches from the snapshots that it could read.
 func (cat *Catalog) Search(ctx context.Context, query string, until time.Time) ([]SearchResult, error) {
-	return cat.searchAll(ctx, search{match: namesearch.Words(query), until: until})
+	return cat.searchAll(ctx, search{match: matchWords(query), until: until})
 }
 
 // SearchNewest is like [Catalog.Search], but reads only the newest snapshot of each source and target. Its results
 // therefore say nothing about versions.
 func (cat *Catalog) SearchNewest(ctx context.Context, query string) ([]SearchResult, error) {
-	return cat.searchAll(ctx, search{match: namesearch.Words(query), onlyNewest: true})
+	return cat.searchAll(ctx, search{match: matchWords(query), onlyNewest: true})
+}
+
+// matchWords is like [namesearch.Words], but also finds an object by the name that it has in its bucket.
+func matchWords(query string) func(name string) bool {
+	matches := namesearch.Words(query)
+	return func(name string) bool {
+		return matches(name) || (strings.Contains(name, "%") && matches(ReadableObject(name)))
+	}
 }
 
 func (cat *Catalog) searchAll(ctx context.Context, x search) ([]SearchResult, error) {
