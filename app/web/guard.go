@@ -95,16 +95,17 @@ func allowedByFetchMetadata(r *http.Request) bool {
 func (a *access) requireSession(next http.Handler) http.Handler {
 	next = http.StripPrefix(a.root, next)
 	return http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
+		dest := r.Header.Get("Sec-Fetch-Dest")
 		switch {
 		case a.signedIn(r) && strings.HasPrefix(r.URL.Path, a.root+"/"):
 			serve.Trust(r)
 			rw.Header().Set(processHeader, a.processSecret)
 			next.ServeHTTP(rw, r)
-		case r.Header.Get("Sec-Fetch-Dest") == "empty" || r.Method != http.MethodGet:
-			// Only navigations get the login page, not scripts or form submissions.
-			http.Error(rw, "not signed in", http.StatusUnauthorized)
-		default:
+		case dest == "document" || (dest != "empty" && r.Method == http.MethodGet):
+			// This includes a form of a session that has ended, such as a second click on "Sign out".
 			showLogin(rw, http.StatusUnauthorized, nil)
+		default:
+			http.Error(rw, "not signed in", http.StatusUnauthorized)
 		}
 	})
 }
