@@ -2,6 +2,7 @@ package web
 
 import (
 	"io"
+	"net"
 	"net/url"
 	"strings"
 	"testing"
@@ -20,7 +21,13 @@ func TestDeletedBucketInChromium(t *testing.T) {
 	c, u := runningService(t)
 	ctx, address := t.Context(), testuser.FreeAddress(t)
 	const secret = `Secret key</dt><dd><code>([^<]+)`
+	other, err := net.Listen("tcp", "127.0.0.1:0")
+	testfiles.Must(t, err)
+	defer other.Close()
+	taken := strings.TrimPrefix(other.Addr().String(), "127.0.0.1:")
 	u.startFlow("s3 on")
+	u.answerWith(taken)
+	u.checkText("is using port " + taken)
 	u.answerWith(strings.TrimPrefix(address, "127.0.0.1:"))
 	u.startFlow("s3 add")
 	u.answerWith("letters")

@@ -266,6 +266,13 @@ func TestPasswordInChromium(t *testing.T) {
 	p.takeSuggestion("Print or save my card")
 	copyCard()
 
+	// The guesses stay on record after their warnings have ended.
+	b.open("/activity")
+	b.waitForText("has used up all ten tries")
+	b.checkText("has tried 3 of 10 passwords")
+	b.review("activity-guesses")
+	b.open("/password")
+
 	servers[1].Kill()
 	checkNow("vault-2 has not answered since")
 	p.waitForScreen("one-down", "Your password still works")

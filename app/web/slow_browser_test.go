@@ -1,6 +1,7 @@
 package web
 
 import (
+	"context"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 
+	"coffer/machine/catalog"
 	"coffer/test/need"
 	"coffer/test/testaxe"
 	"coffer/test/testfiles"
@@ -102,7 +104,7 @@ func TestSlowStorageInChromium(t *testing.T) {
 	b.click(`[id="/video"] .put`)
 	b.waitForText("coffer keeps trying")
 	b.review("restore-waits")
-	b.click(`[action$="/cancel"] button`)
+	b.pressTwice(`[action$="/cancel"] button`)
 	b.waitForText("You have stopped this.")
 	b.review("restore-stopped")
 	b.open("/activity")
@@ -147,4 +149,43 @@ func TestSlowStorageInChromium(t *testing.T) {
 	b.waitForText("Testing the access key")
 	b.click(`[name="stop"]`)
 	b.waitForText("Stopped")
+}
+
+// silentService is a service whose storage never answers.
+type silentService struct {
+	*fakeService
+	abandoned atomic.Bool // a caller has stopped waiting
+}
+
+func (s *silentService) Catalog(ctx context.Context, _ string) (*catalog.Catalog, error) {
+	<-ctx.Done()
+	s.abandoned.Store(true)
+	return nil, ctx.Err()
+}
+
+func TestCancelSlowViewInChromium(t *testing.T) {
+	s := emptySite(t)
+	silent := &silentService{fakeService: s.fakeService}
+	s.config.API = silent
+	b := newTab(t)
+	b.signIn(s)
+	b.open("/activity")
+	b.wait("proven")
+
+	// Chromium runs no commands of a test while it waits for the next page.
+	eval[bool](b, `{
+		const cancel = document.querySelector("#slow button");
+		setInterval(() => {
+			if (!cancel.checkVisibility()) return;
+			cancel.click();
+			window.cancelled = true;
+		}, 50);
+		setTimeout(() => document.querySelector('nav [href$="/files"]').click());
+		true;
+	}`)
+	b.wait(`window.cancelled && document.getElementById("slow").hidden`)
+	testuser.Eventually(t, "the end of the request", silent.abandoned.Load)
+
+	b.clickOn("Settings")
+	b.waitForText("Keep old versions")
 }

@@ -2,6 +2,7 @@ package web
 
 import (
 	"archive/zip"
+	"context"
 	"fmt"
 	"io"
 	"io/fs"
@@ -14,10 +15,14 @@ import (
 	"testing"
 	"time"
 
+	"coffer/app/op"
+	"coffer/app/targets"
 	"coffer/backup/snapshot"
 	"coffer/daemon"
+	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/test/testfiles"
+	"coffer/test/testuser"
 )
 
 // unzip returns the files of an archive that the site serves, by their names.
@@ -111,6 +116,47 @@ func TestSystemErrorsHaveNextStep(t *testing.T) {
 		if len(why.Hint) == 0 || strings.Contains(why.Text, "openat") {
 			t.Errorf("%v: %+v", cause, why)
 		}
+	}
+}
+
+func TestStaleRevokeSaysThatKeyWorks(t *testing.T) {
+	s := emptySite(t)
+	s.configureGateway()
+	inBubble(t, "old session", func(t *testing.T) {
+		_, u := s.serveFlows(t, ordinaryUser)
+		before := s.state()
+		time.Sleep(flowWindow)
+		u.post("/buckets/revoke", "key", s.Machine().Settings.S3.Keys[0].AccessKey)
+		u.checkText("was not revoked, and still works", "from your menu")
+		if s.state() != before {
+			t.Error("the settings have changed")
+		}
+	})
+}
+
+func TestRecoveryOpensBackups(t *testing.T) {
+	_, u := runStandalone(t, StandaloneConfig{Flow: func(ctx context.Context, f ask.Frontend) error {
+		connector := targets.Connector{Existing: true, Settings: new(config.Settings)}
+		return connector.Choose(ctx, &op.Session{Frontend: f, Interactive: true}, "", 0, false, targets.DiskMenu{}, nil)
+	}})
+	waitFor := func(text string) {
+		testuser.Eventually(t, text, func() bool { return strings.Contains(u.get("/flow").Body.String(), text) })
+	}
+	waitFor(`value="bucket"`)
+	u.answer("bucket")
+	waitFor(`value="other"`)
+	u.answer("other")
+	waitFor("Open the backups")
+	u.checkText("!Back up there")
+}
+
+// A backup escapes the "%" in the name of an object.
+func TestSearchFindsEscapedName(t *testing.T) {
+	s := emptySite(t)
+	s.write("50%25off.txt", "coupon")
+	s.backUp(time.Now())
+	if _, page := s.get(t, s.client(t), link("/files", "find", "50%off")); !strings.Contains(page, "50%25off.txt") {
+		t.Errorf("the page says\n%s", page)
 	}
 }
 

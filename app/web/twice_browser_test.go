@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -20,8 +21,12 @@ import (
 
 	"coffer/app/space"
 	"coffer/internal/action"
+	"coffer/internal/advice"
 	"coffer/internal/ask"
 	"coffer/internal/config"
+	"coffer/internal/problem"
+	"coffer/internal/statefile"
+	"coffer/machine"
 	"coffer/machine/checkup"
 	"coffer/test/testfiles"
 	"coffer/test/testuser"
@@ -101,22 +106,11 @@ func (tb *tab) pressTwice(selector string) {
 	tb.wait(`document.readyState === "complete" && !document.querySelector("h1[data-old]")`)
 }
 
-// Each form is sent twice. It must act once, and show the result of that.
-func TestDoubleSubmissionInChromium(t *testing.T) {
-	s := emptySite(t)
-	var messages atomic.Int32
-	ntfy := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { messages.Add(1) }))
-	defer ntfy.Close()
-	s.write("letter", "Dear Anna")
-	s.write("Photos/cat", "cat")
-	s.write("../music/song", "la")
-	writeMany(t, s.home(""), "Notes/%d.txt", 150, "note")
-	s.backUp(time.Now())
-
-	b := newTab(t)
-	b.signIn(s)
-	twice := func(view, prepare, selector, want string) {
-		t.Helper()
+// twiceIn returns a function that opens a view unless that is "", runs the script prepare and presses a button twice. The next
+// page must show the text want, and the service must not be asked for anything twice.
+func (s *site) twiceIn(b *tab) func(view, prepare, selector, want string) {
+	return func(view, prepare, selector, want string) {
+		s.t.Helper()
 		if view != "" {
 			b.open(view)
 		}
@@ -131,10 +125,29 @@ func TestDoubleSubmissionInChromium(t *testing.T) {
 		s.fakeService.mu.Lock()
 		defer s.fakeService.mu.Unlock()
 		if len(slices.Compact(slices.Sorted(slices.Values(s.calls)))) < len(s.calls) {
-			t.Errorf("%s: the service was asked for %q", selector, s.calls)
+			s.t.Errorf("%s: the service was asked for %q", selector, s.calls)
 		}
 	}
-	const tick = `document.querySelector("[name=sure]").checked = true`
+}
+
+// tickSure is a script that ticks the box of a risky form.
+const tickSure = `document.querySelector("[name=sure]").checked = true`
+
+// Each form is sent twice. It must act once, and show the result of that.
+func TestDoubleSubmissionInChromium(t *testing.T) {
+	s := emptySite(t)
+	var messages atomic.Int32
+	ntfy := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { messages.Add(1) }))
+	defer ntfy.Close()
+	s.write("letter", "Dear Anna")
+	s.write("Photos/cat", "cat")
+	s.write("../music/song", "la")
+	writeMany(t, s.home(""), "Notes/%d.txt", 150, "note")
+	s.backUp(time.Now())
+
+	b := newTab(t)
+	b.signIn(s)
+	twice := s.twiceIn(b)
 
 	// A real double click.
 	s.write("letter", "spoiled")
@@ -146,6 +159,25 @@ func TestDoubleSubmissionInChromium(t *testing.T) {
 	twice("", "", `[action$="/undo"] button`, "Undone")
 	twice("/files/file?path=~/letter", "", ".do button", "letter is back")
 	b.checkText("Undo")
+	twice("/files/file?path=~/letter", "", ".elsewhere button", "letter is in Desktop")
+
+	// A folder's page has several forms that put files back.
+	s.write("Photos/dog", "dog")
+	s.backUp(time.Now())
+	testfiles.Must(t, os.Remove(s.home("Photos/dog")))
+	s.backUp(time.Now())
+	for selector, prepare := range map[string]string{
+		`[id="/dog"] .put`:   "",
+		"form.notice button": "",
+		".chosen .put":       `document.querySelector('[id="/dog"] .tick').click()`,
+	} {
+		twice("/files?path=~/Photos", prepare, selector, "dog is back")
+		b.checkText("Undo")
+		testfiles.Must(t, os.Remove(s.home("Photos/dog")))
+	}
+	testfiles.Must(t, os.RemoveAll(s.home("Photos")))
+	s.backUp(time.Now())
+	twice("/files?path=~/Photos", "", `[form="whole"]`, "Undo")
 
 	twice("/", "", `[name=for]`, "Everything is backed up")
 	twice("/", "", `[action$="/eject"] button`, "You can unplug the disk.")
@@ -158,7 +190,11 @@ func TestDoubleSubmissionInChromium(t *testing.T) {
 	twice("/", "", `[formaction$="/backup"]`, "Everything is backed up")
 
 	twice("/settings", "", "#mobile", "Undo")
-	twice("/settings/keep?name=keep&value=month", tick, ".danger", "Saved")
+	twice("", "", "#undo", "Use mobile data")
+	twice("/settings", "", "#when-daily", "Planned for 12:30")
+	twice("", `document.getElementById("time").value = "03:15"`, "#set-time", "Planned for 03:15")
+	twice("/settings/keep?name=keep&value=month", tickSure, ".danger", "Saved")
+	twice("/settings", "", "#keep-default", "Saved")
 	twice("/settings", "", `[formaction$="/notify"]`, "A test message was sent.")
 	twice("/settings/phone", fmt.Sprintf(`document.querySelector("[name=address]").value = %q`, ntfy.URL+"/topic"), "main form button.primary", "to your phone")
 	if n := messages.Load(); n != 1 {
@@ -170,10 +206,13 @@ func TestDoubleSubmissionInChromium(t *testing.T) {
 	twice("/folders/add", fmt.Sprintf(`document.getElementById("path").value = %q`, music), "#path + button", "will be backed up")
 	twice(link("/folders/exclude", "folder", music), `document.getElementById("patterns").value = "song"`, "#patterns ~ button", "saved")
 	twice(link("/folders/exclude", "folder", music), "", `[action$="/remove"] button`, "no longer backed up")
+	twice(link("/folders/add", "path", s.dir), `document.querySelector('[value$="/music"]').checked = true`, ".stack .primary", "will be backed up")
 	twice("/folders/exclude?folder=~", "", `[aria-label="Exclude Photos"]`, "Excluded")
 	twice("", "", `[aria-label="Include Photos"]`, "Your settings are saved.")
 
 	twice("/settings", "", `[value="key try"]`, "Is it there?")
+	twice("", "", `[name="stop"]`, "Stopped")
+	twice("", "", `[formaction$="/again"]`, "Is it there?")
 	twice("", "", `[value="yes"]`, `Got ["yes"]`)
 	twice("", "", "#leave", "Everything is backed up")
 
@@ -200,6 +239,59 @@ func TestDoubleSubmissionInChromium(t *testing.T) {
 	if alerts := s.Machine().Alerts(); len(alerts) > 0 {
 		t.Errorf("still open: %v", alerts)
 	}
+
+	// A rewind of the whole folder turns the alert into a reminder.
+	s.backUp(time.Now())
+	encryptAll(t, s.home("Notes"), "*")
+	s.backUp(time.Now())
+	twice(previewLink("~", s.Machine().Alerts()[0].Before.ID, modeExact), "", `[value="exact"]`, "Your files are back")
+	twice("/", "", `[formaction$="/dismiss/rewind"]`, "Everything is backed up")
+	b.checkText("!Finish up after the attack")
+}
+
+// The forms that most users never see are sent twice too.
+func TestDoubleSubmissionOfRareFormsInChromium(t *testing.T) {
+	t.Setenv("COFFER_NO_SYSTEMD", "1")
+	b := newTab(t)
+	b.expectErrors() // the second request to sign out is refused
+	s := emptySite(t)
+	s.write("db/PG_VERSION", "17")
+	s.write("../videos/film", "film")
+	testfiles.Must(t, os.Symlink(s.dir+"/videos", s.home("Videos")))
+	s.backUp(time.Now())
+	b.signIn(s)
+	twice := s.twiceIn(b)
+
+	// Only Windows and macOS have files that are in the cloud.
+	records, err := filepath.Glob(filepath.Join(s.Machine().Settings.StateDir, "left-out-*.json"))
+	if len(records) != 1 {
+		t.Fatalf("the omissions are in %q, %v", records, err)
+	}
+	omissions := s.Machine().Omissions(s.Machine().Settings.Folders[0])
+	omissions = append(omissions, machine.Omission{Kind: machine.CloudOnly, Path: s.home(""), Files: 3})
+	testfiles.Must(t, statefile.JSON[[]machine.Omission](records[0]).Write(omissions))
+
+	database := problem.Problem{Text: "A database is running.", Hint: advice.Do("If you like", action.DismissLiveDatabase.For("~/db"))}
+	s.fakeService.mu.Lock()
+	s.status.Problems = append(checkup.Omissions(s.Machine(), s.Machine().Settings.Folders), database)
+	s.fakeService.mu.Unlock()
+	for _, kind := range []string{"folder", "cloud", "db"} {
+		twice("/", "", `[formaction$="/dismiss/`+kind+`"]`, "Your settings are saved.")
+	}
+	f := s.settingsInFile().Folders[0]
+	if !slices.Equal(f.AllowOmitted, []string{"Videos"}) || !f.AllowCloudOnly || !slices.Equal(f.AllowLiveDatabases, []string{"db"}) {
+		t.Errorf("the folder's settings are %+v", f)
+	}
+
+	s.vault.Store(new(fakePassword(checkup.PasswordWorks, 3)))
+	twice("/password", "", `[formaction$="/password/check"]`, "Checking…")
+
+	twice("/settings/more", "", `[action$="/logout"] button`, "open coffer from your menu")
+	b.signIn(s)
+	twice("/settings/off", tickSure, ".danger", "coffer is off")
+	if _, err := os.Stat(s.Machine().File + ".off"); err != nil {
+		t.Error(err)
+	}
 }
 
 // One tab is left open while something else happens.
@@ -224,7 +316,7 @@ func TestOpenTasksAndFormsInChromium(t *testing.T) {
 	purge("second")
 	b.checkText("Another task is still open", "first")
 	b.review("open-task")
-	b.clickOn("Cancel it and start the new one")
+	b.pressTwice(`[name="replace"]`)
 	b.wait(`document.querySelector("#answer")?.innerText.includes("second")`)
 	b.checkText("!first")
 	b.press(`[name="stop"]`)
