@@ -63,15 +63,16 @@ func TestIdleBucketsTakeTurns(t *testing.T) {
 		}
 		b := startFixture(t, state, nil, buckets...)
 		advance(time.Hour)
+		atStart := len(b.home.backupsOf("")) // the first backups compete for slots, so some may have run twice
 		b.ObjectChanged("0", "key")
 
 		advance(30 * time.Hour)
 		wantHeadline(t, b, "ok", "Everything is backed up")
-		if scans := len(b.home.backupsOf("")) - len(buckets); scans != 1 {
+		if scans := len(b.home.backupsOf("")) - atStart; scans != 1 {
 			t.Errorf("%d full scans, want one of the bucket that has changed", scans)
 		}
 		advance(24 * time.Hour)
-		if scans := len(b.home.backupsOf("")) - len(buckets); scans < len(buckets) {
+		if scans := len(b.home.backupsOf("")) - atStart; scans < len(buckets) {
 			t.Errorf("only %d full scans in two days", scans)
 		}
 	})
