@@ -39,7 +39,7 @@ const (
 // If another access key has the name of an existing bucket, or the user has removed the bucket's own, it only applies an explicit
 // choice; see [HasOwnKey].
 func AddBucket(ctx context.Context, s *op.Session, m *machine.Machine, name string, backup BackupChoice) (*machine.Machine, error) {
-	hasKey, err := hasBucketKey(&m.Settings.S3, name)
+	_, err := hasBucketKey(&m.Settings.S3, name)
 	if err != nil && backup != BackupIfNew {
 		return chooseWithoutKey(ctx, s, m, name, backup, err)
 	}
@@ -58,7 +58,8 @@ func AddBucket(ctx context.Context, s *op.Session, m *machine.Machine, name stri
 	}
 
 	// The target may have had the key, or its revocation.
-	if hasKey, err = hasBucketKey(&m.Settings.S3, name); err != nil {
+	hasKey, err := hasBucketKey(&m.Settings.S3, name)
+	if err != nil {
 		return nil, err
 	}
 	if !hasKey {

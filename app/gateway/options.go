@@ -8,11 +8,10 @@ import (
 	"coffer/daemon/service"
 	"coffer/daemon/service/endpoint"
 	"coffer/machine"
-	"coffer/proxy/objects"
 )
 
 // Options asks the service for the options of a bucket.
-func Options(ctx context.Context, m *machine.Machine, bucket string) (objects.BucketOptions, error) {
+func Options(ctx context.Context, m *machine.Machine, bucket string) (endpoint.BucketOptions, error) {
 	options, err := service.NewClient(m.Settings.Control).BucketOptions(ctx, bucket)
 	if err != nil {
 		return options, fmt.Errorf("reading the options of the bucket %q: %w", bucket, err)
@@ -22,12 +21,12 @@ func Options(ctx context.Context, m *machine.Machine, bucket string) (objects.Bu
 
 // TurnOnObjectLock permanently gives a bucket Object Lock, and the versioning that it needs.
 func TurnOnObjectLock(ctx context.Context, m *machine.Machine, bucket string) error {
-	return ChangeOptions(ctx, m, bucket, func(o *objects.BucketOptions) { o.ObjectLock = true })
+	return ChangeOptions(ctx, m, bucket, func(o *endpoint.BucketOptions) { o.ObjectLock = true })
 }
 
 // ChangeOptions edits the options of a bucket, and returns once the service has stored them on the target. change receives a
 // shallow copy, so it must replace a slice or pointer instead of modifying what that refers to.
-func ChangeOptions(ctx context.Context, m *machine.Machine, bucket string, change func(*objects.BucketOptions)) error {
+func ChangeOptions(ctx context.Context, m *machine.Machine, bucket string, change func(*endpoint.BucketOptions)) error {
 	old, err := Options(ctx, m, bucket)
 	if err != nil {
 		return err

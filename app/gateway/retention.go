@@ -6,11 +6,11 @@ import (
 
 	"coffer/app/op"
 	"coffer/backup/snapshot"
+	"coffer/daemon/service/endpoint"
 	"coffer/internal/action"
 	"coffer/internal/config"
 	"coffer/internal/errhint"
 	"coffer/machine"
-	"coffer/proxy/objects"
 )
 
 // The retention policy of a bucket's backups is in the settings, like a folder's. The choice is also stored with the bucket on
@@ -39,9 +39,9 @@ func AddBucketWithRetention(
 		err := op.Usagef("the bucket %q is not backed up, so it has no retention policy", name)
 		return nil, errhint.Do(err, "First turn on its backup", action.BackUpBucket.For(name))
 	case retention != "":
-		err = ChangeOptions(ctx, m, name, func(o *objects.BucketOptions) { o.Retention = retention })
+		err = ChangeOptions(ctx, m, name, func(o *endpoint.BucketOptions) { o.Retention = retention })
 	case starts && m.Settings.BacksUpBucket(name):
-		var options objects.BucketOptions
+		var options endpoint.BucketOptions
 		options, err = Options(ctx, m, name)
 		retention = options.Retention
 	}

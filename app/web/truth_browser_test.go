@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"net/http"
 	"os"
-	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -21,6 +20,7 @@ import (
 	"coffer/daemon"
 	"coffer/internal/ask"
 	"coffer/internal/config"
+	"coffer/test/need"
 	"coffer/test/testfiles"
 	"coffer/test/testuser"
 )
@@ -42,9 +42,7 @@ func (s *site) unzip(c *http.Client, path string) map[string]*zip.File {
 }
 
 func TestZipKeepsNamesAndModes(t *testing.T) {
-	if runtime.GOOS != "linux" {
-		t.Skip("other systems cannot store these names")
-	}
+	need.Linux(t) // other systems cannot store these names
 	s := emptySite(t)
 	names := []string{`a\b.txt`, "a_b.txt", "a%5Cb.txt", "\xfe", "\xff", `d\e/f`, "d%5Ce/f"}
 	for _, name := range names {

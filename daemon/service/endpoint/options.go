@@ -7,6 +7,9 @@ import (
 	"coffer/proxy/objects"
 )
 
+// BucketOptions are the settings of a bucket that only its owner can change.
+type BucketOptions = objects.BucketOptions
+
 // OptionsChange replaces the options of a bucket, provided that they are still Old.
 type OptionsChange struct {
 	Bucket string                `json:"bucket"`
