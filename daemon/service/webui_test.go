@@ -119,7 +119,7 @@ func TestWebUI(t *testing.T) {
 	v.get("/folders/add", "Music")
 	v.post("/folders/add", "path=~/Music", "The folder will be backed up")
 	p.waitForStatus("second folder", func(st daemonStatus) bool { return len(st.Folders) == 2 && !st.Folders[1].Saved.IsZero() })
-	v.post("/folders/exclude", "folder=~/docs&patterns=*.iso", "matches nothing that is backed up now")
+	v.post("/folders/exclude", "folder=~/docs&was=*.tmp&patterns=*.iso", "matches nothing that is backed up now")
 	v.post("/settings", "name=when&value=12:30", "12:30")
 	v.post("/settings", "name=hourly&value=no&sure=1", "One a day")
 	v.post("/settings", "name=keep&value=month&sure=1", `value="month" aria-pressed="true"`)
@@ -144,7 +144,7 @@ func TestWebUIShowsExcludedFiles(t *testing.T) {
 	p.waitForBackup(time.Time{})
 	v := p.signIn("")
 
-	v.post("/folders/exclude", "folder=~/docs&patterns=*.iso", "1 thing excluded")
+	v.post("/folders/exclude", "folder=~/docs&was=*.tmp&patterns=*.iso", "1 thing excluded")
 	p.waitForStatus("a backup of one file", func(st daemonStatus) bool { return st.Folders[0].Files == 1 })
 	v.get("/files?find=disk", `">Excluded `)
 	v.get("/files?path=~/docs", `">Excluded `)
