@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"coffer"
+	"coffer/machine/sheet"
 )
 
 var (
@@ -53,6 +54,9 @@ func TestNamedCommands(t *testing.T) {
 		for _, m := range namedCommand.FindAllStringSubmatch(string(b), -1) {
 			if at := commandEnd.FindStringIndex(m[1]); at != nil {
 				m[1] = m[1][:at[0]]
+			}
+			if "coffer "+m[1] == sheet.CardTitle {
+				continue
 			}
 			ours, err := checkCommandLine(strings.Fields(m[1]))
 			if err != nil {

@@ -32,6 +32,7 @@ type canary struct {
 	what    string
 	needles []string
 	names   bool     // a name: allowed on the machine itself, and in the log at level debug
+	bucket  bool     // a bucket's name: also allowed in the service's log and metrics
 	files   []string // suffixes of files that contain it on purpose
 }
 
@@ -66,6 +67,7 @@ func runCanaryScenario(t *testing.T, up testBackend) {
 		password = "canary-Passwort-Zw7kq"
 		wrong    = "canary-falsches-Xx3fp"
 		name     = "canaryname"
+		bucket   = "canarybucket"
 		content  = "canary content: the milk is in the fridge"
 	)
 	m := newMachine(t, append(env, "GOTRACEBACK=crash")...)
@@ -83,18 +85,18 @@ func runCanaryScenario(t *testing.T, up testBackend) {
 	m.Must("coffer", "s3", "on", "--listen", testuser.FreeAddress(t))
 	metrics := testuser.FreeAddress(t)
 	m.Append("coffer.toml", fmt.Sprintf("\n[log]\nlevel = %q\n\n[metrics]\nlisten = %q\n", level, metrics))
-	d, s3 := m.serveS3(name)
+	d, s3 := m.serveS3(bucket)
 	m.Must("coffer", "backup")
 
 	creds, err := s3.GetCreds()
 	must(t, err)
 	access, secret := creds.AccessKeyID, creds.SecretAccessKey
-	_, err = s3.PutObject(t.Context(), name, name+"/a", strings.NewReader(content), int64(len(content)),
+	_, err = s3.PutObject(t.Context(), bucket, name+"/a", strings.NewReader(content), int64(len(content)),
 		minio.PutObjectOptions{UserMetadata: map[string]string{"owner": name}})
-	if got, e := getObject(t, s3, name, name+"/a"); got != content {
+	if got, e := getObject(t, s3, bucket, name+"/a"); got != content {
 		t.Errorf("the S3 gateway returns %q: %v, %v", got, err, e)
 	}
-	getObject(t, s3, name, name+"/none")
+	getObject(t, s3, bucket, name+"/none")
 
 	link := m.Must("coffer", "web", "--print")
 	_, login, _ := strings.Cut(strings.TrimSpace(link), "#")
@@ -165,6 +167,7 @@ func runCanaryScenario(t *testing.T, up testBackend) {
 		{what: "the page's login token", needles: []string{login}},
 		{what: "a content", needles: []string{content, "the milk is in"}, files: []string{"/" + name + ".txt"}},
 		{what: "a name", needles: encodings([]byte(name))[:3], names: true},
+		{what: "a bucket's name", needles: encodings([]byte(bucket))[:3], names: true, bucket: true},
 	}
 	for _, c := range canaries {
 		logs := map[string]string{"cofferd.log": d.Log(), "the metrics": scraped}
@@ -173,6 +176,10 @@ func runCanaryScenario(t *testing.T, up testBackend) {
 		}
 		if c.names && level == "debug" {
 			delete(logs, "cofferd.log")
+		}
+		if c.bucket {
+			delete(logs, "cofferd.log")
+			delete(logs, "the metrics")
 		}
 		if !c.names {
 			logs["the output of commands"] = said.String()
