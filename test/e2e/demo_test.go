@@ -61,6 +61,7 @@ func TestDemo(t *testing.T) {
 
 // TestDemoKeepsRunning uses everything that "make demo KEEP=1" offers.
 func TestDemoKeepsRunning(t *testing.T) {
+	need.Nightly(t)
 	needDemo(t)
 	t.Parallel()
 	temporary := t.TempDir()
@@ -96,6 +97,7 @@ func TestDemoKeepsRunning(t *testing.T) {
 
 // TestDemoIsInterrupted presses Ctrl-C while servers start, during a backup and during a recovery.
 func TestDemoIsInterrupted(t *testing.T) {
+	need.Nightly(t)
 	needDemo(t)
 	t.Parallel()
 	for _, moment := range []string{"minio server", "coffer service", "coffer recover"} {

@@ -58,6 +58,7 @@ func (c chromium) screenshot(width int) ([]byte, error) {
 const wideWindow, tallWindow = 1280, 1000
 
 func TestPhotosInChromium(t *testing.T) {
+	need.Nightly(t)
 	need.Programs(t, "chromium")
 	t.Parallel()
 	ctx := startChromium(t)

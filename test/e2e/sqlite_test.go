@@ -25,6 +25,9 @@ func TestSQLite(t *testing.T) {
 		"0 journal_mode=wal wal_autocheckpoint=50", "0.05 locking_mode=exclusive journal_mode=wal wal_autocheckpoint=200", "0.3 journal_mode=delete cache_size=20",
 		"0 journal_mode=wal", "0.01 journal_mode=wal wal_autocheckpoint=200", "0.3 journal_mode=persist", "0.3 locking_mode=exclusive journal_mode=truncate", "0 journal_mode=delete",
 	}
+	if need.InCI() {
+		kinds = kinds[:3]
+	}
 	for _, kind := range kinds {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
