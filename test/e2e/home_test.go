@@ -8,14 +8,12 @@ import (
 	"testing"
 
 	"coffer"
-	"coffer/test/need"
 	"coffer/test/testuser"
 )
 
 // TestProjectHomeAddress gives a copy of the project a home, unless it has one, and builds the copy. The flags are those of
 // testuser.Program, so the libraries are not compiled again.
 func TestProjectHomeAddress(t *testing.T) {
-	need.Nightly(t)
 	t.Parallel()
 	m := testuser.New(t)
 
