@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"net/http"
 	"net/http/httptest"
 	"path/filepath"
 	"strings"
@@ -75,7 +76,15 @@ func (e *testEndpoint) start() {
 	p.openWait = testuser.Timeout
 	p.epochInterval = 10 * time.Millisecond
 	e.Endpoint = p
-	e.server = httptest.NewServer(p)
+	var handler http.Handler = p
+	if _, tampering := e.config.Backend.(*tamperingBackend); tampering {
+		// Tests change this backend between requests, so no deletion may outlast its overwrite.
+		handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			p.ServeHTTP(w, r)
+			p.ifOpen((*objects.Store).AwaitDeletions)
+		})
+	}
+	e.server = httptest.NewServer(handler)
 	e.url = e.server.URL
 }
 
