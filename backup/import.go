@@ -137,6 +137,22 @@ func (c content) justRead(n int64) content {
 func importSnapshots(
 	ctx context.Context, from foreign, source []*foreignSnapshot, to *snapshot.Manager, progress func(report.Progress),
 ) (ImportReport, error) {
+	first, err := importInBatches(ctx, from, source, to, batchSnapshots, progress)
+	if !errors.Is(err, report.ErrVersion) {
+		return first, err
+	}
+
+	// Data from a newer coffer fails its whole batch, although the snapshots before it can be copied.
+	rest, err := importInBatches(ctx, from, source, to, 1, progress)
+	rest.Existing, rest.Partial = 0, nil // the first attempt has counted them
+	first.Add(rest)
+	return first, err
+}
+
+// importInBatches implements [importSnapshots] with at most size snapshots in a batch.
+func importInBatches(
+	ctx context.Context, from foreign, source []*foreignSnapshot, to *snapshot.Manager, size int, progress func(report.Progress),
+) (ImportReport, error) {
 	im := &importer{
 		to:         to,
 		from:       from,
@@ -149,7 +165,7 @@ func importSnapshots(
 		lostChunks: make(map[chunk.ID]error),
 	}
 
-	err := im.all(upstream.LongTask(ctx), source)
+	err := im.all(upstream.LongTask(ctx), source, size)
 	im.result.Failed = im.log.Report(report.Statistics{}).Failed
 	return im.result, err
 }
@@ -172,7 +188,7 @@ func (known byOrigin) copyOf(f *foreignSnapshot) *snapshot.Snapshot {
 }
 
 // all imports every snapshot that has not been imported before.
-func (im *importer) all(ctx context.Context, source []*foreignSnapshot) (err error) {
+func (im *importer) all(ctx context.Context, source []*foreignSnapshot, size int) (err error) {
 	im.publisher, err = im.to.NewPublisher(ctx)
 	if err != nil {
 		return err
@@ -203,7 +219,7 @@ func (im *importer) all(ctx context.Context, source []*foreignSnapshot) (err err
 	}
 
 	for len(todo) > 0 {
-		n, err := im.batch(ctx, todo[:min(len(todo), batchSnapshots)])
+		n, err := im.batch(ctx, todo[:min(len(todo), size)])
 		if err != nil {
 			return fmt.Errorf("snapshots since %s: %w", todo[0].Time.Local().Format(time.DateTime), err)
 		}
