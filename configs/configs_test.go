@@ -98,7 +98,9 @@ func fields(of reflect.Type, table string, into map[string]bool) {
 		if inner.Kind() == reflect.Slice {
 			inner = inner.Elem()
 		}
-		if inner.Kind() == reflect.Struct {
+
+		// A folder's policy is one inline table, whose rules the file explains under [keep].
+		if inner.Kind() == reflect.Struct && table+name != "folder.keep" {
 			fields(inner, table+name+".", into)
 			continue
 		}
