@@ -117,6 +117,33 @@ func newLockedBucket(t *testing.T) *rawClient {
 	return w
 }
 
+func TestOrdinaryKeyOnlyExtendsDefaultRetention(t *testing.T) {
+	w := newLockedBucket(t)
+	for _, step := range []struct {
+		mode, period string
+		status       int
+	}{
+		{"GOVERNANCE", "<Days>30</Days>", 200},
+		{"GOVERNANCE", "<Days>30</Days>", 200},
+		{"GOVERNANCE", "<Days>29</Days>", 403},
+		{"GOVERNANCE", "<Years>1</Years>", 200},
+		{"GOVERNANCE", "<Days>300</Days>", 403},
+		{"COMPLIANCE", "<Years>2</Years>", 403},
+		{"", "", 403},
+	} {
+		body := "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>"
+		if step.mode != "" {
+			body += "<Rule><DefaultRetention><Mode>" + step.mode + "</Mode>" + step.period + "</DefaultRetention></Rule>"
+		}
+		w.must(testRequest{method: "PUT", path: "/bucket", query: "object-lock", body: []byte(body + "</ObjectLockConfiguration>")}, step.status)
+	}
+
+	got := w.must(testRequest{method: "GET", path: "/bucket", query: "object-lock"}, 200).body
+	if !strings.Contains(string(got), "<Mode>GOVERNANCE</Mode><Years>1</Years>") {
+		t.Errorf("got %s", got)
+	}
+}
+
 func TestAnonymousReaderSeesNoLockOrExpiry(t *testing.T) {
 	w := newLockedBucket(t)
 	err := w.endpoint.Write(t.Context(), func(ctx context.Context, s *objects.Store) error {
@@ -170,6 +197,10 @@ func TestMCRulesAndLocks(t *testing.T) {
 	want("Only an access key", "legalhold clear c/bucket/key")
 	want("successfully cleared", "legalhold clear admin/bucket/key")
 	want("Removed", "rm --versions --force --bypass admin/bucket/key")
+
+	want("Only an access key", "retention clear --default c/bucket")
+	s.run(mc, "retention", "clear", "--default", "admin/bucket")
+	s.run(mc, "retention", "set", "--default", "compliance", "1d", "c/bucket")
 }
 
 // TestRulesAndLocksLikeMinIO sends the same requests with boto3 to the gateway and to MinIO.

@@ -26,7 +26,7 @@ func (rq *request) bypassesGovernance() bool {
 	return rq.accessKey.mayBypass() && strings.EqualFold(rq.Header.Get("X-Amz-Bypass-Governance-Retention"), "true")
 }
 
-// mayBypass reports whether the key may bypass governance retention, and lift legal holds.
+// mayBypass reports whether the key may bypass governance retention, lift legal holds and weaken a default retention.
 func (k *AccessKey) mayBypass() bool { return k.Rights == "bypass" }
 
 // checkRequestedLock refuses a CreateBucket that asks for Object Lock, unless the bucket exists and has it.
@@ -53,6 +53,8 @@ func (e *Endpoint) getLockConfiguration(w http.ResponseWriter, rq *request) erro
 	return writeXML(w, http.StatusOK, s3.NewLockConfiguration(rq.bucketSettings.DefaultRetention))
 }
 
+// putLockConfiguration lets any writer set or extend the default retention. At Amazon, changing it is a permission of its own, and
+// a stolen key that could remove it would leave all later versions unlocked.
 func (e *Endpoint) putLockConfiguration(_ http.ResponseWriter, rq *request) error {
 	var in s3.LockConfiguration
 	if err := readXML(rq, &in); err != nil {
@@ -63,9 +65,13 @@ func (e *Endpoint) putLockConfiguration(_ http.ResponseWriter, rq *request) erro
 		return err
 	}
 
-	err = rq.store.SetDefaultRetention(rq.Context(), rq.bucket, retention)
-	if errors.Is(err, objects.ErrNoObjectLock) {
+	err = rq.store.SetDefaultRetention(rq.Context(), rq.bucket, retention, rq.accessKey.mayBypass())
+	switch {
+	case errors.Is(err, objects.ErrNoObjectLock):
 		return s3.ErrBucketState.WithMessage(ownerTurnsOnLock)
+	case errors.Is(err, objects.ErrDefaultWeakened):
+		return s3.ErrAccessDenied.WithMessage("Only an access key that may bypass governance can shorten or remove the default retention, " +
+			"or change its mode.")
 	}
 	return err
 }

@@ -20,6 +20,9 @@ var (
 	// ErrLaggingTarget means that a new gateway could overlook a recent lock, and so let a client delete its version.
 	ErrLaggingTarget = errors.New("a cloud drive cannot store a bucket with Object Lock, because its listings may lack new locks")
 
+	// ErrDefaultWeakened means that a change would shorten or remove a bucket's default retention, or change its mode.
+	ErrDefaultWeakened = errors.New("the default retention can only be extended")
+
 	errLockedBucket = errors.New("the bucket has Object Lock")
 )
 
@@ -97,11 +100,15 @@ func (s *Store) SetLock(ctx context.Context, v *Version, change func(*objectlock
 	})
 }
 
-// SetDefaultRetention sets the retention of the versions that are written to a bucket from now on.
-func (s *Store) SetDefaultRetention(ctx context.Context, bucket string, d objectlock.Default) error {
+// SetDefaultRetention sets the retention of the versions that are written to a bucket from now on. Unless mayWeaken is set,
+// it returns [ErrDefaultWeakened] for a change that is no extension.
+func (s *Store) SetDefaultRetention(ctx context.Context, bucket string, d objectlock.Default, mayWeaken bool) error {
 	return s.UpdateBucket(ctx, bucket, func(b *index.Bucket) error {
 		if !b.Options.ObjectLock {
 			return ErrNoObjectLock
+		}
+		if !mayWeaken && !d.Extends(b.DefaultRetention, time.Now()) {
+			return ErrDefaultWeakened
 		}
 		b.DefaultRetention = d
 		return nil

@@ -24,7 +24,7 @@ func newLockedStore(t *testing.T) (*testStore, *Version) {
 	s := newStore(t)
 	s.bucket("bucket", "")
 	s.must(s.SetBucketOptions(t.Context(), "bucket", BucketOptions{}, BucketOptions{ObjectLock: true}))
-	s.must(s.SetDefaultRetention(t.Context(), "bucket", objectlock.Default{Mode: objectlock.Compliance, Days: 1}))
+	s.must(s.SetDefaultRetention(t.Context(), "bucket", objectlock.Default{Mode: objectlock.Compliance, Days: 1}, false))
 	s.must(s.put("key", []byte("data")))
 	v, err := s.Find(t.Context(), "bucket", "key", "")
 	s.must(err)

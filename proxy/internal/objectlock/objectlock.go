@@ -133,3 +133,8 @@ func (d Default) From(written time.Time) Retention {
 	}
 	return Retention{Mode: d.Mode, Until: written.UTC().AddDate(d.Years, 0, d.Days).Truncate(time.Millisecond)}
 }
+
+// Extends reports whether d may replace old without the right to bypass governance. The rule is that of [Retention.CheckChange].
+func (d Default) Extends(old Default, now time.Time) bool {
+	return old.From(now).CheckChange(d.From(now), now, false) == nil
+}
