@@ -19,6 +19,9 @@ import (
 // expiryRetry is the pause after a run that has failed.
 const expiryRetry = 15 * time.Minute
 
+// maxSkew is how far the target's clock may be behind this machine's before that is reported.
+const maxSkew = 7 * lifecycle.Day
+
 // errExpiryHeld means that [ExpiryHost.MayExpire] has refused a run.
 var errExpiryHeld = errors.New("expiry is on hold")
 
@@ -49,6 +52,9 @@ type BucketExpiry struct {
 
 	// Lag is how far the time by which objects expire is behind this machine's clock.
 	Lag time.Duration
+
+	// DoubtsClock means that Lag has another cause than the times at which this machine is normally off.
+	DoubtsClock bool
 }
 
 // Expirer runs the lifecycle rules of each bucket of a gateway once a day after midnight UTC, and when they have changed.
@@ -57,10 +63,11 @@ type Expirer struct {
 	host     ExpiryHost
 	lastTick time.Time // with a monotonic reading; only [Expirer.ExpireDue] uses it
 
-	mu   sync.Mutex
-	skew time.Duration // see [ExpiryHost.TargetSkew]
-	lag  time.Duration
-	runs map[string]expiryRun // the last one of each bucket
+	mu    sync.Mutex
+	clock lifecycle.Clock
+	skew  time.Duration // see [ExpiryHost.TargetSkew]
+	lag   time.Duration
+	runs  map[string]expiryRun // the last one of each bucket
 }
 
 // expiryRun is the outcome of a run.
@@ -96,18 +103,19 @@ func (e *Expirer) Run(ctx context.Context) {
 // ExpireDue advances the clock by which objects expire, and runs the rules that are due. It does nothing while the store is closed,
 // as it is on standby.
 func (e *Expirer) ExpireDue(ctx context.Context) (err error) {
-	var own time.Time
+	var clock lifecycle.Clock
 	var buckets map[string]*index.Bucket
 	e.endpoint.ifOpen(func(s *objects.Store) {
-		own, err = s.AdvanceClock(e.tick())
+		clock, err = s.AdvanceClock(e.tick())
 		buckets = bucketsWithRules(s)
 	})
-	if err != nil || own.IsZero() {
+	if err != nil || clock == (lifecycle.Clock{}) {
 		return err
 	}
+	e.setClock(clock)
 
 	// If the wall clock jumps from here on, these two still describe the moment that has been checked.
-	wall := time.Now()
+	own, wall := clock.Time(), time.Now()
 	for name, b := range buckets {
 		if e.isDue(name, b, e.earlier(own, wall)) {
 			now, err := e.expireBucket(ctx, name, own, wall)
@@ -199,6 +207,12 @@ func (e *Expirer) earlier(own, wall time.Time) time.Time {
 	return now
 }
 
+func (e *Expirer) setClock(c lifecycle.Clock) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.clock = c
+}
+
 func (e *Expirer) setSkew(skew time.Duration) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -247,7 +261,7 @@ func (e *Expirer) Expiries() map[string]BucketExpiry {
 
 	all := make(map[string]BucketExpiry)
 	for name, b := range buckets {
-		status := BucketExpiry{Lag: e.lag}
+		status := BucketExpiry{Lag: e.lag, DoubtsClock: e.clock.IsDoubtful() || e.skew < -maxSkew}
 		if err := e.runs[name].err; !isPostponed(err) {
 			status.Err = err
 		}

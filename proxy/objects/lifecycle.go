@@ -57,11 +57,11 @@ func (s *Store) endFirstRuns(ctx context.Context, bucket string, ran map[string]
 	})
 }
 
-// AdvanceClock returns the time by which objects expire, after the gateway has run for the duration ran since the previous call.
-func (s *Store) AdvanceClock(ran time.Duration) (time.Time, error) {
+// AdvanceClock returns the clock by which objects expire, after the gateway has run for the duration ran since the previous call.
+func (s *Store) AdvanceClock(ran time.Duration) (lifecycle.Clock, error) {
 	const removal = true
 	if err := s.CheckSpace(removal); err != nil {
-		return time.Time{}, err
+		return lifecycle.Clock{}, err
 	}
 	c, err := s.index.Clock()
 	if err == nil && c == nil {
@@ -69,11 +69,11 @@ func (s *Store) AdvanceClock(ran time.Duration) (time.Time, error) {
 		ran = 0
 	}
 	if err != nil {
-		return time.Time{}, err
+		return lifecycle.Clock{}, err
 	}
 
 	next := c.Advance(time.Now(), ran)
-	return next.Time(), s.index.SetClock(next)
+	return next, s.index.SetClock(next)
 }
 
 // inheritClock returns the clock for a new index. It starts at the last write of an earlier epoch, so that the wrong clock of a

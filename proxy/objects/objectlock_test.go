@@ -188,8 +188,8 @@ func TestNewMachineInheritsClock(t *testing.T) {
 	s.epoch.number++
 
 	for _, ran := range []time.Duration{time.Minute, 23 * time.Hour} {
-		if now, err := s.AdvanceClock(ran); err != nil || now.Sub(o.ModTime()) > lifecycle.Day {
-			t.Fatalf("the time is %v: %v", now, err)
+		if c, err := s.AdvanceClock(ran); err != nil || c.Time().Sub(o.ModTime()) > lifecycle.Day || !c.IsDoubtful() {
+			t.Fatalf("the clock is %+v: %v", c, err)
 		}
 	}
 }

@@ -26,10 +26,8 @@ const (
 	// maxNewRules is how many of a bucket's new rules are described.
 	maxNewRules = 3
 
-	// A lag of the expiry's clock is listed above listedLag. It is a warning only above suspiciousLag, because a computer that was
-	// off over the weekend has one too.
-	listedLag     = 24 * time.Hour
-	suspiciousLag = 7 * 24 * time.Hour
+	// listedLag is how far the expiry's clock may be behind before the status mentions it.
+	listedLag = 24 * time.Hour
 )
 
 // expiryHost implements [proxy.ExpiryHost] for the gateway at a target.
@@ -89,10 +87,10 @@ func (runner *Runner) LifecycleProblems(m *machine.Machine) (all problem.List) {
 	}
 
 	expiries := e.expirer.Expiries()
-	var lag time.Duration
+	var clock problem.List
 	for _, bucket := range slices.Sorted(maps.Keys(expiries)) {
 		x := expiries[bucket]
-		lag = x.Lag
+		clock = clockProblem(x)
 		all = slices.Concat(all, newRules(bucket, x.Rules, time.Now()), stoppedRules(m, bucket, x.Err))
 		i := slices.IndexFunc(m.Settings.Folders, func(f config.Folder) bool { return f.Bucket == bucket })
 		if i >= 0 && slices.ContainsFunc(x.Rules, func(r proxy.Rule) bool { return r.Current }) {
@@ -101,7 +99,7 @@ func (runner *Runner) LifecycleProblems(m *machine.Machine) (all problem.List) {
 			all.SetSubject("kept:" + bucket)
 		}
 	}
-	return append(all, clockProblem(lag)...)
+	return append(all, clock...)
 }
 
 // newRules reports the rules that were set lately, since any key that may write can set one. Each change has an ID of its own, so
@@ -154,20 +152,22 @@ func stoppedRules(m *machine.Machine, bucket string, err error) (found problem.L
 	return found
 }
 
-// clockProblem reports that expiry does not believe this machine's clock, which is ahead by lag.
-func clockProblem(lag time.Duration) problem.List {
-	if lag <= listedLag {
+// clockProblem reports that the rules run late. That is normal on a computer that is often off, so only a doubtful clock is a warning.
+func clockProblem(x proxy.BucketExpiry) (found problem.List) {
+	switch {
+	case x.Lag <= listedLag:
 		return nil
+	case !x.DoubtsClock:
+		found.Inform(problem.Lifecycle, nil, "lifecycle rules run %s late, because the time for which the gateway was off counts only "+
+			"once it has run for another day, or because the target's clock is behind", human.Roughly(x.Lag))
+		found.SetSubject("late")
+		return found
 	}
-	p := problem.Problem{
-		ID: "lifecycle:clock", Kind: problem.Lifecycle, Severity: problem.Info, Urgent: true,
+	return problem.List{{
+		ID: "lifecycle:clock", Kind: problem.Lifecycle, Severity: problem.Warning, Urgent: true,
 		Anonymized: "the clock of the S3 gateway may be wrong",
 		Text: fmt.Sprintf("Lifecycle rules are running %s behind this computer's clock, because that has jumped, the gateway was not "+
-			"running, or the target's clock is behind.", human.Roughly(lag)),
-		Hint: advice.Say("Check the date on both. If they agree, the rules catch up after a day."),
-	}
-	if lag > suspiciousLag {
-		p.Severity = problem.Warning
-	}
-	return problem.List{p}
+			"running, or the target's clock is behind.", human.Roughly(x.Lag)),
+		Hint: advice.Say("Check the date on both. If they agree, the rules catch up once the gateway has run for a day or two."),
+	}}
 }

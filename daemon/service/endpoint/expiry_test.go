@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"coffer/internal/problem"
 	"coffer/proxy"
 	"coffer/upstream"
 )
@@ -24,6 +25,15 @@ func TestNewRulesShowWhatDeletesObjects(t *testing.T) {
 	text := found[0].Text
 	if !strings.Contains(text, "after 1 day") || !strings.Contains(text, "2 other rules") || strings.Contains(text, "30 days") {
 		t.Errorf("got %s", text)
+	}
+}
+
+func TestOnlyDoubtfulClockIsWarning(t *testing.T) {
+	for doubts, want := range map[bool]problem.Severity{false: problem.Info, true: problem.Warning} {
+		found := clockProblem(proxy.BucketExpiry{Lag: 40 * 24 * time.Hour, DoubtsClock: doubts})
+		if len(found) != 1 || found[0].Severity != want {
+			t.Errorf("doubts %v: got %v", doubts, found)
+		}
 	}
 }
 

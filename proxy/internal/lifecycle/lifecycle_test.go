@@ -135,3 +135,38 @@ func TestClock(t *testing.T) {
 		}
 	}
 }
+
+func TestClockOfLaptop(t *testing.T) {
+	wall := at(1, 0)
+	c := Clock{Millis: wall.UnixMilli()}
+	use := func(days int, wantDoubt bool) {
+		t.Helper()
+		for range days {
+			wall = wall.Add(23 * time.Hour)
+			for range 60 {
+				wall = wall.Add(time.Minute)
+				c = c.Advance(wall, time.Minute)
+				if c.IsDoubtful() != wantDoubt {
+					t.Fatalf("doubtful: %v, with a lag of %v", c.IsDoubtful(), wall.Sub(c.Time()))
+				}
+			}
+		}
+	}
+
+	// An hour a day and a vacation cause no warning, and the rules keep up.
+	use(100, false)
+	wall = wall.Add(21 * Day)
+	use(100, false)
+	if lag := wall.Sub(c.Time()); lag > 48*Day {
+		t.Fatalf("the clock is %v behind", lag)
+	}
+
+	// A wrong year is reported and ignored until it is corrected.
+	wall = wall.Add(365 * Day)
+	use(23, true)
+	wall = wall.Add(-365 * Day)
+	if c.Time().After(wall) {
+		t.Fatalf("the clock shows %v at %v", c.Time(), wall)
+	}
+	use(100, false)
+}
