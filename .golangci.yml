@@ -219,7 +219,7 @@ linters:
           files: ["${base-path}/app/dismiss/**", "!$test"]
           list-mode: lax
           deny: *features
-          allow: [coffer/app/op, coffer/app/sources]
+          allow: [coffer/app/gateway, coffer/app/op, coffer/app/sources]
         app-keys:
           files: ["${base-path}/app/keys/**", "!$test"]
           list-mode: lax

@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/backup"
+	"coffer/backup/change"
 	"coffer/machine/internal/bucket"
 )
 
@@ -59,25 +60,35 @@ func (m *Machine) expectExpired(name string, o *backup.BackupOptions) (done func
 	}
 }
 
-// deletionHold is how long a mass deletion stops the lifecycle rules of its bucket. It is a day shorter than the deletion stays
-// listed, and later deletions do not extend it, so that objects still expire if an application cleans up every night.
-const deletionHold = 6 * 24 * time.Hour
-
-// ExpiryHold returns why nothing may expire in a bucket, as a phrase such as "until you have dealt with the ransomware alert", or "".
+// ExpiryHold returns why nothing may expire in any bucket, as a phrase such as "until you have dealt with the ransomware alert", or "".
 // It reads only local state.
-func (m *Machine) ExpiryHold(name string) (reason string) {
-	now := time.Now()
+func (m *Machine) ExpiryHold() (reason string) {
 	for _, f := range m.Settings.Folders {
 		r, err := m.Journal().Read(f.Name)
-		deletions := r.Deletions(now)
 		switch {
 		case err != nil:
 			return "while the record of alerts cannot be read"
 		case r.Alert != nil:
 			return "until you have dealt with the ransomware alert"
-		case f.Bucket == name && len(deletions) > 0 && now.Sub(deletions[0].Time) < deletionHold:
-			reason = "for six days after its mass deletion"
 		}
 	}
-	return reason
+	return ""
+}
+
+// BucketWarnings returns the open ransomware alert of a bucket, which may be nil, and its mass deletions of the past week. It reads only
+// local state.
+func (m *Machine) BucketWarnings(name string) (*change.Alert, []change.Deletion) {
+	for _, f := range m.Settings.Folders {
+		if f.Bucket == name {
+			r := m.journalRecord(f)
+			return r.Alert, r.Deletions(time.Now())
+		}
+	}
+	return nil, nil
+}
+
+// BucketHasAlert reports whether [Machine.BucketWarnings] finds anything.
+func (m *Machine) BucketHasAlert(name string) bool {
+	alert, deletions := m.BucketWarnings(name)
+	return alert != nil || len(deletions) > 0
 }

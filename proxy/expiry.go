@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,13 +23,17 @@ const expiryRetry = 15 * time.Minute
 // maxSkew is how far the target's clock may be behind this machine's before that is reported.
 const maxSkew = 7 * lifecycle.Day
 
-// errExpiryHeld means that [ExpiryHost.MayExpire] has refused a run.
+// errExpiryHeld means that [Expirer.checkHold] has refused a run.
 var errExpiryHeld = errors.New("expiry is on hold")
 
 // ExpiryHost is what the expiry of objects needs from the process that runs the gateway.
 type ExpiryHost interface {
-	// MayExpire reports whether objects may expire in a bucket. It is asked before each batch of deletions.
-	MayExpire(bucket string) bool
+	// MayExpire reports whether objects may expire in any bucket. It is asked before each batch of deletions.
+	MayExpire() bool
+
+	// HasAlert reports whether the owner has an open warning about a bucket's objects. That puts its rules on hold until the owner
+	// clears [index.BucketOptions.ExpiryHeld].
+	HasAlert(bucket string) bool
 
 	// TargetSkew measures how far the target's clock is ahead of this machine's.
 	TargetSkew(ctx context.Context) (time.Duration, error)
@@ -48,6 +53,7 @@ type Rule struct {
 // BucketExpiry describes the lifecycle rules of a bucket.
 type BucketExpiry struct {
 	Rules []Rule
+	Held  bool  // they wait for the owner; see [ExpiryHost.HasAlert]
 	Err   error // why the last run has failed
 
 	// Lag is how far the time by which objects expire is behind this machine's clock.
@@ -144,8 +150,8 @@ func (e *Expirer) expireBucket(ctx context.Context, bucket string, own, wall tim
 	x.OnRoutine = func(expired []objects.ExpiredObject) error { return e.host.RecordExpired(bucket, expired) }
 
 	step := func(ctx context.Context, s *objects.Store) error {
-		if !e.host.MayExpire(bucket) {
-			return errExpiryHeld
+		if err := e.checkHold(ctx, s, x); err != nil {
+			return err
 		}
 		if err := s.CheckExpiry(ctx); err != nil {
 			return err
@@ -173,6 +179,23 @@ func (e *Expirer) expireBucket(ctx context.Context, bucket string, own, wall tim
 		e.endpoint.log.Warn("lifecycle rules failed; will retry", zap.String("bucket", bucket), zap.Error(err))
 	}
 	return x.Now, err
+}
+
+// checkHold returns errExpiryHeld if the run x has to wait. It records an alert in the bucket's settings on the target, because this
+// machine forgets a mass deletion after a week, and its successor would never learn of it.
+func (e *Expirer) checkHold(ctx context.Context, s *objects.Store, x *objects.Expiry) error {
+	b, err := s.Bucket(x.Bucket)
+	switch {
+	case err != nil:
+		return err
+	case b.Options.ExpiryHeld:
+		return errExpiryHeld
+	case e.host.HasAlert(x.Bucket):
+		return cmp.Or(s.HoldExpiry(ctx, x), errExpiryHeld)
+	case !e.host.MayExpire():
+		return errExpiryHeld
+	}
+	return nil
 }
 
 // isPostponed reports whether err means that a run has to wait, although nothing is wrong with it. Finding that out again costs
@@ -219,8 +242,10 @@ func (e *Expirer) setSkew(skew time.Duration) {
 	e.skew = skew
 }
 
-// isDue reports whether the rules of a bucket should run at the time now.
+// isDue reports whether the rules of a bucket should run at the time now, or be put on hold.
 func (e *Expirer) isDue(name string, b *index.Bucket, now time.Time) bool {
+	hasAlert := e.host.HasAlert(name)
+
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
@@ -228,7 +253,7 @@ func (e *Expirer) isDue(name string, b *index.Bucket, now time.Time) bool {
 	if last.err != nil {
 		return isPostponed(last.err) || time.Since(last.finished) >= expiryRetry
 	}
-	return !last.day.Equal(now.Truncate(lifecycle.Day)) || !bytes.Equal(last.rules, b.Lifecycle)
+	return hasAlert || !last.day.Equal(now.Truncate(lifecycle.Day)) || !bytes.Equal(last.rules, b.Lifecycle)
 }
 
 func (e *Expirer) record(bucket string, run expiryRun) {
@@ -261,7 +286,7 @@ func (e *Expirer) Expiries() map[string]BucketExpiry {
 
 	all := make(map[string]BucketExpiry)
 	for name, b := range buckets {
-		status := BucketExpiry{Lag: e.lag, DoubtsClock: e.clock.IsDoubtful() || e.skew < -maxSkew}
+		status := BucketExpiry{Held: b.Options.ExpiryHeld, Lag: e.lag, DoubtsClock: e.clock.IsDoubtful() || e.skew < -maxSkew}
 		if err := e.runs[name].err; !isPostponed(err) {
 			status.Err = err
 		}

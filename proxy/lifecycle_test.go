@@ -2,7 +2,9 @@ package proxy
 
 import (
 	"context"
+	"fmt"
 	"net/http"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -10,6 +12,7 @@ import (
 
 	"coffer/proxy/objects"
 	"coffer/test/need"
+	"coffer/test/testfiles"
 	"coffer/test/testminio"
 	"coffer/test/testuser"
 )
@@ -17,11 +20,14 @@ import (
 // testHost is an [ExpiryHost] whose answers a test sets.
 type testHost struct {
 	held    bool
+	alert   func() bool // may be nil
 	skew    time.Duration
 	routine []objects.ExpiredObject
 }
 
-func (h *testHost) MayExpire(string) bool { return !h.held }
+func (h *testHost) MayExpire() bool { return !h.held }
+
+func (h *testHost) HasAlert(string) bool { return h.alert != nil && h.alert() }
 
 func (h *testHost) TargetSkew(context.Context) (time.Duration, error) { return h.skew, nil }
 
@@ -102,6 +108,74 @@ func TestExpirer(t *testing.T) {
 	run("logs/new", 404)
 	if len(host.routine) != 1 || host.routine[0].Key != "logs/new" {
 		t.Errorf("only the second run is routine, but got %v", host.routine)
+	}
+}
+
+// newExpiringBucket returns a client of a bucket with the given number of objects, and a new rule that expires them all.
+func newExpiringBucket(t *testing.T, count int) *rawClient {
+	w := newBucket(t)
+	for i := range count {
+		w.must(testRequest{method: "PUT", path: fmt.Sprintf("/bucket/%03d", i), body: []byte("x")}, 200)
+	}
+	w.must(lifecycleRequest("<Expiration><Date>2020-01-01T00:00:00Z</Date></Expiration>"), 200)
+	_, err := w.endpoint.Check(t.Context(), nil, false)
+	testfiles.Must(t, err)
+	return w
+}
+
+// releaseHold answers an alert as the owner does.
+func (rc *rawClient) releaseHold() {
+	testfiles.Must(rc.t, rc.endpoint.Write(rc.t.Context(), func(ctx context.Context, s *objects.Store) error {
+		return s.SetBucketOptions(ctx, "bucket", objects.BucketOptions{ExpiryHeld: true}, objects.BucketOptions{})
+	}))
+}
+
+func TestHoldLastsUntilOwnerAnswers(t *testing.T) {
+	w := newExpiringBucket(t, 0)
+	e, host := w.endpoint, new(testHost)
+	expirer := NewExpirer(e.Endpoint, host)
+	testfiles.Must(t, expirer.ExpireDue(t.Context()))
+
+	// The alert comes after the day's run.
+	w.must(testRequest{method: "PUT", path: "/bucket/key", body: []byte("x")}, 200)
+	host.alert = func() bool { return true }
+	testfiles.Must(t, expirer.ExpireDue(t.Context()))
+
+	// The successor has neither the index nor the alert, and a client cannot end the hold by replacing the rules.
+	e.stop()
+	testfiles.Must(t, os.RemoveAll(e.config.StateDir))
+	e.start()
+	_, err := e.Check(t.Context(), nil, false)
+	testfiles.Must(t, err)
+	w.must(testRequest{method: "DELETE", path: "/bucket", query: "lifecycle"}, 204)
+	w.must(lifecycleRequest("<Expiration><Date>2021-01-01T00:00:00Z</Date></Expiration>"), 200)
+
+	expirer = NewExpirer(e.Endpoint, new(testHost))
+	testfiles.Must(t, expirer.ExpireDue(t.Context()))
+	w.get("/bucket/key")
+	if got := expirer.Expiries()["bucket"]; !got.Held || got.Err != nil {
+		t.Errorf("got %+v", got)
+	}
+
+	w.releaseHold()
+	testfiles.Must(t, expirer.ExpireDue(t.Context()))
+	w.must(testRequest{method: "HEAD", path: "/bucket/key"}, 404)
+}
+
+func TestInterruptedFirstRunRaisesOneAlert(t *testing.T) {
+	need.Slow(t)
+	t.Parallel()
+	w := newExpiringBucket(t, 251)
+	host := &testHost{alert: func() bool { return w.do(testRequest{method: "HEAD", path: "/bucket/000"}).status == 404 }}
+	expirer := NewExpirer(w.endpoint.Endpoint, host)
+	testfiles.Must(t, expirer.ExpireDue(t.Context()))
+	w.get("/bucket/250")
+
+	host.alert = nil
+	w.releaseHold()
+	testfiles.Must(t, expirer.ExpireDue(t.Context()))
+	if len(host.routine) != 1 || host.routine[0].Key != "250" {
+		t.Errorf("the rest of the run is routine, but got %v", host.routine)
 	}
 }
 

@@ -131,7 +131,7 @@ back. If it was revoked by mistake, put it back with its old secret and run this
 
 	keys := group("key", "Manage the access keys of S3 clients", add, listKeys, remove, restore)
 	return group("s3", "Manage the S3 gateway",
-		c.s3AddCommand(), c.s3ListCommand(), c.s3RemoveCommand(), on, off, env, c.s3MoveCommand(), c.s3AbortCommand(), keys)
+		c.s3AddCommand(), c.s3ListCommand(), c.s3RemoveCommand(), on, off, env, c.s3MoveCommand(), c.s3AbortCommand(), c.s3ResumeCommand(), keys)
 }
 
 func (c *cli) s3AbortCommand() *cobra.Command {

@@ -36,13 +36,14 @@ func (d *DismissResult) add(folder string) {
 
 // Alerts closes the ransomware alerts of the folders at paths, or of all folders. If the status shows reminders instead, it
 // ends those. With onlyReminders it never closes an alert, which may have been raised since the user read the status.
-func Alerts(s *op.Session, m *machine.Machine, paths []string, onlyReminders bool) (*DismissResult, error) {
+func Alerts(ctx context.Context, s *op.Session, m *machine.Machine, paths []string, onlyReminders bool) (*DismissResult, error) {
 	folders, err := sources.Select(m.Settings, paths)
 	if err != nil {
 		return nil, err
 	}
 
-	what, dismiss := "alert", Alert
+	what := "alert"
+	dismiss := func(m *machine.Machine, folder string) (bool, error) { return Alert(ctx, m, folder) }
 	if onlyReminders || len(m.Reminders()) > 0 {
 		what, dismiss = "reminder", Reminder
 	}
@@ -65,9 +66,12 @@ func Alerts(s *op.Session, m *machine.Machine, paths []string, onlyReminders boo
 }
 
 // Alert closes the ransomware alert of the folder with this name, but not those of the folders inside it.
-func Alert(m *machine.Machine, folder string) (wasOpen bool, err error) {
+func Alert(ctx context.Context, m *machine.Machine, folder string) (wasOpen bool, err error) {
 	if wasOpen, err = m.Journal().Dismiss(folder); err != nil {
 		return false, fmt.Errorf("dismissing the alert for %s: %w", folder, err)
+	}
+	if wasOpen {
+		releaseIfAnswered(ctx, m, folder)
 	}
 	return wasOpen, nil
 }
@@ -81,7 +85,15 @@ func Reminder(m *machine.Machine, folder string) (wasOpen bool, err error) {
 }
 
 // Deletion ends the warning about the mass deletion d, so that the last backup before it can expire.
-func Deletion(m *machine.Machine, d change.Deletion) error {
+func Deletion(ctx context.Context, m *machine.Machine, d change.Deletion) error {
+	if err := forgetDeletion(m, d); err != nil {
+		return err
+	}
+	releaseIfAnswered(ctx, m, d.Source)
+	return nil
+}
+
+func forgetDeletion(m *machine.Machine, d change.Deletion) error {
 	if _, err := m.Journal().DismissDeletion(d.Source, d.Before.ID); err != nil {
 		return fmt.Errorf("dismissing the deletion in %s: %w", d.Path, err)
 	}

@@ -25,6 +25,12 @@ func Offers(configFile string) []ask.Offer {
 			ForArg:  func(path string) ask.Flow { return ignoreUnrestoredFlow(configFile, path) },
 		},
 		{
+			ID:      "resume expiry",
+			Actions: []action.Action{action.ResumeExpiry},
+			Button:  "Resume the rules",
+			ForArg:  func(bucket string) ask.Flow { return resumeExpiryFlow(configFile, bucket) },
+		},
+		{
 			ID:      "keep both",
 			Actions: []action.Action{action.DismissBothInUse},
 			Button:  "Keep using both",
@@ -49,5 +55,11 @@ func ignoreUnrestoredFlow(configFile, path string) ask.Flow {
 	return op.MachineFlow(configFile, func(ctx context.Context, s *op.Session, m *machine.Machine) error {
 		_, err := Unrestored(ctx, s, m, []string{path})
 		return err
+	})
+}
+
+func resumeExpiryFlow(configFile, bucket string) ask.Flow {
+	return op.MachineFlow(configFile, func(ctx context.Context, s *op.Session, m *machine.Machine) error {
+		return ExpiryHold(ctx, s, m, bucket)
 	})
 }

@@ -42,6 +42,19 @@ func Buckets(ctx context.Context, m *machine.Machine) (*daemon.EndpointHealth, e
 	}
 }
 
+// FindBucket returns the status of one of the [Buckets].
+func FindBucket(ctx context.Context, m *machine.Machine, name string) (daemon.BucketStatus, error) {
+	health, err := Buckets(ctx, m)
+	if err != nil {
+		return daemon.BucketStatus{}, err
+	}
+	i := slices.IndexFunc(health.Buckets, func(b daemon.BucketStatus) bool { return b.Name == name })
+	if i < 0 {
+		return daemon.BucketStatus{}, errhint.Do(op.Usagef("there is no bucket %q", name), "", action.ListBuckets)
+	}
+	return health.Buckets[i], nil
+}
+
 // RemoveOptions are the flags of "s3 remove".
 type RemoveOptions struct {
 	KeepKeys      bool // those that are limited to the bucket
@@ -53,13 +66,9 @@ type RemoveOptions struct {
 // RemoveBucket deletes a bucket with its objects and the access keys that are limited to it, and ends its backups. It asks about each
 // unless o.Yes is set. It deletes no backup, but reports whether the user wants that.
 func RemoveBucket(ctx context.Context, s *op.Session, m *machine.Machine, name string, o RemoveOptions) (deleteBackups bool, err error) {
-	health, err := Buckets(ctx, m)
+	bucket, err := FindBucket(ctx, m, name)
 	if err != nil {
 		return false, err
-	}
-	i := slices.IndexFunc(health.Buckets, func(b daemon.BucketStatus) bool { return b.Name == name })
-	if i < 0 {
-		return false, errhint.Do(op.Usagef("there is no bucket %q", name), "", action.ListBuckets)
 	}
 
 	var keys []string
@@ -68,13 +77,13 @@ func RemoveBucket(ctx context.Context, s *op.Session, m *machine.Machine, name s
 			keys = append(keys, k.AccessKey)
 		}
 	}
-	if health.Buckets[i].ObjectLock && !o.IgnoreLocks {
+	if bucket.ObjectLock && !o.IgnoreLocks {
 		if err := confirmIgnoringLocks(ctx, s, name, &o); err != nil {
 			return false, err
 		}
 	}
 	if !o.Yes {
-		if err := confirmRemoval(ctx, s, health.Buckets[i], keys, &o); err != nil {
+		if err := confirmRemoval(ctx, s, bucket, keys, &o); err != nil {
 			return false, err
 		}
 	}

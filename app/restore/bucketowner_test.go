@@ -78,7 +78,7 @@ func TestRoutineExpiryIsNoMassDeletion(t *testing.T) {
 			app.Delete(o.Key)
 		}
 		out, _ := u.Cmd("backup", "/s3/app").CombinedOutput()
-		if m := u.Open(); (len(m.Deletions()) > 0) != wantHold || (m.ExpiryHold("app") != "") != wantHold {
+		if m := u.Open(); (len(m.Deletions()) > 0) != wantHold || m.BucketHasAlert("app") != wantHold {
 			t.Fatalf("mass deletions: %v, after\n%s", m.Deletions(), out)
 		}
 	}

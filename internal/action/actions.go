@@ -129,6 +129,7 @@ var (
 	ListBuckets      = Action{usage: "coffer s3 list"}
 	BackUpBucket     = Action{usage: "coffer s3 add NAME --backup"}
 	SkipBucketBackup = Action{usage: "coffer s3 add NAME --no-backup"}
+	ResumeExpiry     = Action{usage: "coffer s3 resume NAME"}
 	AbortUploads     = Action{usage: "coffer s3 abort"}
 	AbortAllUploads  = Action{usage: "coffer s3 abort --all"}
 	AddAccessKey     = Action{usage: "coffer s3 key add"}

@@ -38,23 +38,35 @@ func (s *Store) SetRules(ctx context.Context, bucket string, rules lifecycle.Rul
 	return changed, err
 }
 
-// endFirstRuns records that the given rules have run, unless they have been changed meanwhile.
+// HoldExpiry sets [index.BucketOptions.ExpiryHeld] for the bucket of x. A first run that this interrupts counts as finished, because it has
+// been reported, and its remainder would otherwise raise the alert again as soon as the owner has answered it.
+func (s *Store) HoldExpiry(ctx context.Context, x *Expiry) error {
+	return s.UpdateBucket(ctx, x.Bucket, func(b *index.Bucket) error {
+		b.Options.ExpiryHeld = true
+		return markAsRun(b, x.firstRuns)
+	})
+}
+
+// endFirstRuns stores the result of [markAsRun].
 func (s *Store) endFirstRuns(ctx context.Context, bucket string, ran map[string]lifecycle.Rule) error {
 	if len(ran) == 0 {
 		return nil
 	}
-	return s.UpdateBucket(ctx, bucket, func(b *index.Bucket) error {
-		rules, err := b.Rules()
-		if err != nil {
-			return err
+	return s.UpdateBucket(ctx, bucket, func(b *index.Bucket) error { return markAsRun(b, ran) })
+}
+
+// markAsRun records in b that the given rules have run, unless they have been changed meanwhile.
+func markAsRun(b *index.Bucket, ran map[string]lifecycle.Rule) error {
+	rules, err := b.Rules()
+	if err != nil {
+		return err
+	}
+	for i, r := range rules {
+		if earlier, ok := ran[r.ID]; ok && r.Same(earlier) && r.History == earlier.History {
+			rules[i].History.HasRun = true
 		}
-		for i, r := range rules {
-			if earlier, ok := ran[r.ID]; ok && r.Same(earlier) && r.History == earlier.History {
-				rules[i].History.HasRun = true
-			}
-		}
-		return b.SetRules(rules)
-	})
+	}
+	return b.SetRules(rules)
 }
 
 // AdvanceClock returns the clock by which objects expire, after the gateway has run for the duration ran since the previous call.

@@ -36,11 +36,13 @@ type expiryHost struct {
 	target  *machine.Target
 }
 
-func (h expiryHost) MayExpire(bucket string) bool {
+func (h expiryHost) MayExpire() bool {
 	// A move that was interrupted, or has yet to start, does not freeze the gateway.
 	moving := h.target.State().MoveTo != machine.ObjectLocation{}
-	return !moving && h.service.Machine().ExpiryHold(bucket) == ""
+	return !moving && h.service.Machine().ExpiryHold() == ""
 }
+
+func (h expiryHost) HasAlert(bucket string) bool { return h.service.Machine().BucketHasAlert(bucket) }
 
 func (h expiryHost) TargetSkew(ctx context.Context) (time.Duration, error) {
 	return skewOf(ctx, h.target.ObjectBackend())
@@ -91,7 +93,7 @@ func (runner *Runner) LifecycleProblems(m *machine.Machine) (all problem.List) {
 	for _, bucket := range slices.Sorted(maps.Keys(expiries)) {
 		x := expiries[bucket]
 		clock = clockProblem(x)
-		all = slices.Concat(all, newRules(bucket, x.Rules, time.Now()), stoppedRules(m, bucket, x.Err))
+		all = slices.Concat(all, newRules(bucket, x.Rules, time.Now()), stoppedRules(m, bucket, x))
 		i := slices.IndexFunc(m.Settings.Folders, func(f config.Folder) bool { return f.Bucket == bucket })
 		if i >= 0 && slices.ContainsFunc(x.Rules, func(r proxy.Rule) bool { return r.Current }) {
 			all.Inform(problem.Lifecycle, advice.Do("If the bucket needs no backup", action.SkipBucketBackup.For(bucket)),
@@ -138,13 +140,19 @@ func newRules(bucket string, rules []proxy.Rule, now time.Time) problem.List {
 	}}
 }
 
-// stoppedRules reports that the rules of a bucket are on hold, or that their last run has failed with err.
-func stoppedRules(m *machine.Machine, bucket string, err error) (found problem.List) {
-	if reason := m.ExpiryHold(bucket); reason != "" {
+// stoppedRules reports that the rules of a bucket are on hold, or that their last run has failed.
+func stoppedRules(m *machine.Machine, bucket string, x proxy.BucketExpiry) (found problem.List) {
+	switch reason := m.ExpiryHold(); {
+	case reason != "":
 		found.Inform(problem.Lifecycle, nil, "nothing expires in %q %s", bucket, reason)
 		found.SetSubject("held:" + bucket)
-	} else if err != nil {
-		found.Warn(problem.Lifecycle, machine.HintOf(err), "the lifecycle rules of %q cannot run: %v", bucket, err)
+	case x.Held || m.BucketHasAlert(bucket):
+		found.Warn(problem.Lifecycle, advice.Do("If the bucket and its rules are as they should be", action.ResumeExpiry.For(bucket)),
+			"the lifecycle rules of %q are on hold, because many of its objects were deleted or looked encrypted", bucket)
+		found.SetSubject("waiting:" + bucket)
+		found[0].Anonymized = "lifecycle rules of the S3 gateway are on hold"
+	case x.Err != nil:
+		found.Warn(problem.Lifecycle, machine.HintOf(x.Err), "the lifecycle rules of %q cannot run: %v", bucket, x.Err)
 		found.SetSubject("failing:" + bucket)
 		found[0].Anonymized = "lifecycle rules of the S3 gateway cannot run"
 		found[0].Timing = problem.Timing{Transient: true, After: 24 * time.Hour}

@@ -31,6 +31,9 @@ type BucketOptions struct {
 	PublicReads bool `cbor:"3,keyasint,omitempty" json:"public_reads,omitzero"` // clients may let anyone read objects
 
 	Retention string `cbor:"5,keyasint,omitempty" json:"retention,omitzero"` // of its backups, as "coffer s3 add" takes it
+
+	// ExpiryHeld stops the lifecycle rules. The gateway sets it after an alert about the bucket, and only the owner clears it.
+	ExpiryHeld bool `cbor:"6,keyasint,omitempty" json:"expiry_held,omitzero"`
 }
 
 // Marshal encodes b for storage in the backend.

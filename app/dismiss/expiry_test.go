@@ -1,0 +1,67 @@
+package dismiss_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/minio/minio-go/v7/pkg/lifecycle"
+
+	"coffer/app/cli"
+	"coffer/app/dismiss"
+	"coffer/app/gateway"
+	"coffer/daemon/service/endpoint"
+	"coffer/test/clitest"
+	"coffer/test/need"
+)
+
+func TestOwnerEndsExpiryHold(t *testing.T) {
+	need.Slow(t)
+	t.Parallel()
+	ctx := t.Context()
+	u, app := clitest.WithGateway(t)
+	rule := lifecycle.Rule{Status: "Enabled", Expiration: lifecycle.Expiration{Days: 30}}
+	u.Check(app.SetBucketLifecycle(ctx, "app", &lifecycle.Configuration{Rules: []lifecycle.Rule{rule}}))
+	app.Put("kept", "x")
+
+	deleteMany := func() {
+		for i := range 15 {
+			app.Put(fmt.Sprint("logs/", i), fmt.Sprint(100+i))
+		}
+		u.Coffer(cli.ExitOK, "backup", "/s3/app")
+		for i := range 15 {
+			app.Delete(fmt.Sprint("logs/", i))
+		}
+		u.WantOutput("disappeared", cli.ExitOK, "backup", "/s3/app")
+	}
+	wantHold := func(want bool) {
+		t.Helper()
+		if status, _ := u.Cmd("status").CombinedOutput(); strings.Contains(string(status), "coffer s3 resume app") != want {
+			t.Fatalf("the status is\n%s", status)
+		}
+	}
+
+	// The gateway takes up to a minute to do this itself.
+	storeHold := func() {
+		u.Check(gateway.ChangeOptions(ctx, u.Open(), "app", func(o *endpoint.BucketOptions) { o.ExpiryHeld = true }))
+	}
+
+	// The alert is over, or was another machine's.
+	storeHold()
+	wantHold(true)
+	u.WantOutput(`no bucket "other"`, cli.ExitUsage, "s3", "resume", "other")
+	u.Coffer(cli.ExitOK, "s3", "resume", "app")
+	wantHold(false)
+
+	deleteMany()
+	wantHold(true)
+	storeHold()
+	u.Coffer(cli.ExitOK, "s3", "resume", "app")
+	wantHold(false)
+
+	// The web UI dismisses the deletion itself.
+	deleteMany()
+	storeHold()
+	u.Check(dismiss.Deletion(ctx, u.Open(), u.Open().Deletions()[0]))
+	wantHold(false)
+}
