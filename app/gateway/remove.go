@@ -64,8 +64,11 @@ type RemoveOptions struct {
 }
 
 // RemoveBucket deletes a bucket with its objects and the access keys that are limited to it, and ends its backups. It asks about each
-// unless o.Yes is set. It deletes no backup, but reports whether the user wants that.
-func RemoveBucket(ctx context.Context, s *op.Session, m *machine.Machine, name string, o RemoveOptions) (deleteBackups bool, err error) {
+// unless o.Yes is set. It deletes no backup, but reports whether the user wants that. Before the user decides, it calls showBackups,
+// which says what deleting the backups would lose, and reports whether there are any.
+func RemoveBucket(
+	ctx context.Context, s *op.Session, m *machine.Machine, name string, o RemoveOptions, showBackups func() (bool, error),
+) (deleteBackups bool, err error) {
 	bucket, err := FindBucket(ctx, m, name)
 	if err != nil {
 		return false, err
@@ -83,7 +86,7 @@ func RemoveBucket(ctx context.Context, s *op.Session, m *machine.Machine, name s
 		}
 	}
 	if !o.Yes {
-		if err := confirmRemoval(ctx, s, bucket, keys, &o); err != nil {
+		if err := confirmRemoval(ctx, s, bucket, keys, &o, showBackups); err != nil {
 			return false, err
 		}
 	}
@@ -129,7 +132,9 @@ func confirmIgnoringLocks(ctx context.Context, s *op.Session, name string, o *Re
 }
 
 // confirmRemoval asks about the objects, the keys and the backups of b, and records the answers in o.
-func confirmRemoval(ctx context.Context, s *op.Session, b daemon.BucketStatus, keys []string, o *RemoveOptions) error {
+func confirmRemoval(
+	ctx context.Context, s *op.Session, b daemon.BucketStatus, keys []string, o *RemoveOptions, showBackups func() (bool, error),
+) error {
 	if !s.Interactive {
 		return errhint.With(op.Usagef("this would delete the bucket %q with all its objects", b.Name), "Run the command in a terminal. "+op.YesFlagHint)
 	}
@@ -143,6 +148,9 @@ func confirmRemoval(ctx context.Context, s *op.Session, b daemon.BucketStatus, k
 	switch {
 	case o.DeleteBackups:
 		s.Note("Its backups will be deleted too, so its objects cannot be restored.")
+		if _, err := showBackups(); err != nil {
+			return err
+		}
 	case b.BackedUp:
 		s.Note("Its backups lack old versions, and what was written after the last one.")
 	default:
@@ -163,9 +171,15 @@ func confirmRemoval(ctx context.Context, s *op.Session, b daemon.BucketStatus, k
 		}
 		o.KeepKeys = !revoke
 	}
-	if b.BackedUp && !o.DeleteBackups {
-		o.DeleteBackups, err = s.ConfirmRisky(ctx, "Delete them", "Keep them", "Delete its backups, too?")
+	if o.DeleteBackups {
+		return nil
 	}
+
+	// A bucket whose backups are off may still have earlier ones.
+	if exist, err := showBackups(); err != nil || !exist {
+		return err
+	}
+	o.DeleteBackups, err = s.ConfirmRisky(ctx, "Delete them", "Keep them", "Delete its backups, too?")
 	return err
 }
 

@@ -48,3 +48,27 @@ func TestRemoveBucket(t *testing.T) {
 		t.Errorf("the settings are:\n%s%v", settings, err)
 	}
 }
+
+func TestRemoveBucketShowsBackupsFirst(t *testing.T) {
+	need.Slow(t)
+	t.Parallel()
+	u, bucket := clitest.WithGateway(t)
+	bucket.Put("only-in-backup", "woof")
+	u.Coffer(cli.ExitOK, "backup", "/s3/app")
+	bucket.Delete("only-in-backup")
+
+	// With the flag, typing the name is the only confirmation.
+	terminal := u.Terminal("s3", "remove", "app", "--delete-backups")
+	terminal.Expect("only-in-backup")
+	terminal.Converse("To delete the bucket", "no")
+	terminal.ExpectExit(cli.ExitFailed)
+
+	terminal = u.Terminal("s3", "remove", "app", "--keep-keys")
+	terminal.Converse("To delete the bucket", "app")
+	terminal.Expect("only-in-backup")
+	terminal.Converse("Delete its backups, too?", "y")
+	terminal.ExpectExit(cli.ExitOK)
+	if history, _ := u.Cmd("history").CombinedOutput(); strings.Contains(string(history), "/s3/app") {
+		t.Errorf("the history is:\n%s", history)
+	}
+}

@@ -35,6 +35,7 @@ type PurgeOptions struct {
 	DryRun  bool   // only show what would be removed
 	Yes     bool
 
+	confirmed  bool  // the caller has shown the losses, and the user has agreed
 	forRoom    bool  // the user wants space, and does not mind if the content stays under other names
 	freedBytes int64 // about how many bytes the purge frees; 0 if unknown
 }
@@ -405,6 +406,10 @@ func countOccurrences(ctx context.Context, t *machine.Target, path string) (n in
 // confirmPurge shows what each target loses with path, and asks for confirmation unless o.Yes is set. If the next backup
 // would save path again, it first offers to exclude path and stores the answer in o.Exclude.
 func confirmPurge(ctx context.Context, s *op.Session, holders []*machine.Target, path, where string, o *PurgeOptions) (err error) {
+	if o.confirmed {
+		return nil
+	}
+
 	name := config.FolderName(path)
 	if s.Interactive && !o.Yes && !o.Exclude && willBeBackedUp(ctx, holders[0].Machine, path) {
 		o.Exclude, err = s.ConfirmRisky(ctx, "Exclude it from now on", "Keep backing it up", fmt.Sprintf("Exclude %s from future backups, too?\n"+
