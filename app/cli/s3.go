@@ -98,7 +98,7 @@ backed up, but their objects and existing backups are kept.`,
 	add.Flags().StringArrayVar(&key.Buckets, "bucket", nil,
 		"limit the key to this `BUCKET`; a trailing * matches anything (repeatable; default all)")
 	add.Flags().BoolVar(&readOnly, "read-only", false, "allow only read access")
-	add.Flags().BoolVar(&bypass, "bypass-governance", false, "also allow bypassing governance retention and lifting legal holds")
+	add.Flags().BoolVar(&bypass, "bypass-governance", false, "also allow bypassing governance, lifting legal holds and weakening the default retention")
 	add.MarkFlagsMutuallyExclusive("read-only", "bypass-governance")
 
 	listKeys := &cobra.Command{

@@ -17,7 +17,6 @@ import (
 
 func TestOwnerEndsExpiryHold(t *testing.T) {
 	need.Slow(t)
-	t.Parallel()
 	ctx := t.Context()
 	u, app := clitest.WithGateway(t)
 	rule := lifecycle.Rule{Status: "Enabled", Expiration: lifecycle.Expiration{Days: 30}}

@@ -78,7 +78,7 @@ var harmless = map[string][]string{
 	},
 	"only extends object locks":                    {"target edit", "task renew_locks"},
 	"concerns only the gateway's objects":          {"s3 abort", "s3 add", "s3 on", "s3 off", "s3 env", "s3 move", "s3 key add", "s3 key list", "s3 key remove"},
-	"concerns only the gateway's buckets and keys": {"s3 list", "s3 key restore"},
+	"concerns only the gateway's buckets and keys": {"s3 list", "s3 key restore", "s3 resume"},
 	"deletes snapshots only through a purge":       {"s3 remove"},
 	"runs before the machine is set up":            {"setup", "recover"},
 }
