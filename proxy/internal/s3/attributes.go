@@ -113,6 +113,7 @@ var unsupportedFeatures = []struct {
 	{"X-Amz-Copy-Source-Server-Side-Encryption", nil, "Encryption with keys other than your backup key"},
 	{"X-Amz-Acl", cannedACLs, "An ACL other than private and public-read"},
 	{"X-Amz-Grant-", nil, "An ACL other than private and public-read"},
+	{"X-Amz-Website-Redirect-Location", nil, "A redirect for websites"},
 	{"X-Amz-Write-Offset-Bytes", nil, "Appending"},
 	{"X-Amz-Expected-Bucket-Owner", nil, "A check of the bucket's owner"},
 	{"X-Amz-Source-Expected-Bucket-Owner", nil, "A check of the bucket's owner"},

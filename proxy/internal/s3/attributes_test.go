@@ -51,6 +51,7 @@ func TestUnsupportedFeaturesAreRefused(t *testing.T) {
 		{"X-Amz-Server-Side-Encryption", "AES256", nil},
 		{"X-Amz-Server-Side-Encryption", "aws:kms", ErrNotImplemented},
 		{"X-Amz-Server-Side-Encryption-Customer-Algorithm", "AES256", ErrNotImplemented},
+		{"X-Amz-Website-Redirect-Location", "/new", ErrNotImplemented},
 		{"X-Amz-Write-Offset-Bytes", "0", ErrNotImplemented},
 	} {
 		if err := CheckFeatures(headers(c.name, c.value)); !errors.Is(err, c.want) {
