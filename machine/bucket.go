@@ -68,8 +68,10 @@ func (m *Machine) readBucket(
 	s, r, err := repo.Backup(ctx, o)
 	if err == nil && s != nil && !s.Incomplete {
 		done()
+		m.recordEmptied(f.Bucket, false)
 	}
 	if errors.Is(err, report.ErrUnmounted) {
+		m.recordEmptied(f.Bucket, true)
 		err = errhint.Advise(errhint.Reword(err, f.Path+" is unexpectedly empty"),
 			advice.Do("Get its objects back", action.Restore.For(f.Path)).
 				Say("If that is intended, set allow_unmounted = true for it."))

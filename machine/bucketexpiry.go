@@ -3,7 +3,9 @@ package machine
 import (
 	"fmt"
 	"net/url"
+	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -11,6 +13,10 @@ import (
 
 	"coffer/backup"
 	"coffer/backup/change"
+	"coffer/internal/action"
+	"coffer/internal/config"
+	"coffer/internal/disk"
+	"coffer/internal/errhint"
 	"coffer/machine/internal/bucket"
 )
 
@@ -75,20 +81,52 @@ func (m *Machine) ExpiryHold() (reason string) {
 	return ""
 }
 
-// BucketWarnings returns the open ransomware alert of a bucket, which may be nil, and its mass deletions of the past week. It reads only
-// local state.
-func (m *Machine) BucketWarnings(name string) (*change.Alert, []change.Deletion) {
-	for _, f := range m.Settings.Folders {
-		if f.Bucket == name {
-			r := m.journalRecord(f)
-			return r.Alert, r.Deletions(time.Now())
-		}
+// bucketRecord returns the journal's record of a bucket, and false if the bucket is not backed up.
+func (m *Machine) bucketRecord(name string) (change.Record, bool) {
+	i := slices.IndexFunc(m.Settings.Folders, func(f config.Folder) bool { return f.Bucket == name })
+	if i < 0 {
+		return change.Record{}, false
 	}
-	return nil, nil
+	return m.journalRecord(m.Settings.Folders[i]), true
 }
 
-// BucketHasAlert reports whether [Machine.BucketWarnings] finds anything.
+// BucketHasAlert reports whether the backups of a bucket have found ransomware, a mass deletion in the past week, or no objects at all.
+// It reads only local state.
 func (m *Machine) BucketHasAlert(name string) bool {
-	alert, deletions := m.BucketWarnings(name)
-	return alert != nil || len(deletions) > 0
+	r, backedUp := m.bucketRecord(name)
+	return backedUp && (r.Alert != nil || len(r.Deletions(time.Now())) > 0 || disk.Exists(m.emptiedMarker(name)))
+}
+
+// DismissBucketDeletions ends all causes of [Machine.BucketHasAlert]. It fails if one of them is a ransomware alert.
+func (m *Machine) DismissBucketDeletions(name string) error {
+	r, _ := m.bucketRecord(name)
+	if r.Alert != nil {
+		return errhint.Do(fmt.Errorf("the bucket %q has an open ransomware alert", name), "Resolve it first", action.ShowStatus)
+	}
+	for _, d := range r.Deletions(time.Now()) {
+		if _, err := m.Journal().DismissDeletion(d.Source, d.Before.ID); err != nil {
+			return fmt.Errorf("dismissing the deletion in %s: %w", d.Path, err)
+		}
+	}
+	m.recordEmptied(name, false)
+	return nil
+}
+
+// emptiedMarker returns the path of a marker that exists while the backups of a bucket fail because it has become empty. They then
+// record no mass deletion, although it is the largest possible one.
+func (m *Machine) emptiedMarker(name string) string {
+	return filepath.Join(m.Settings.StateDir, "emptied", url.QueryEscape(name))
+}
+
+// recordEmptied creates or removes the [Machine.emptiedMarker].
+func (m *Machine) recordEmptied(name string, emptied bool) {
+	var err error
+	if emptied {
+		err = os.MkdirAll(m.emptiedMarker(name), 0o700)
+	} else {
+		err = os.RemoveAll(m.emptiedMarker(name))
+	}
+	if err != nil {
+		m.Log.Warn("cannot record whether a bucket has been emptied", zap.String("bucket", name), zap.Error(err))
+	}
 }

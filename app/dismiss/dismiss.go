@@ -86,17 +86,10 @@ func Reminder(m *machine.Machine, folder string) (wasOpen bool, err error) {
 
 // Deletion ends the warning about the mass deletion d, so that the last backup before it can expire.
 func Deletion(ctx context.Context, m *machine.Machine, d change.Deletion) error {
-	if err := forgetDeletion(m, d); err != nil {
-		return err
-	}
-	releaseIfAnswered(ctx, m, d.Source)
-	return nil
-}
-
-func forgetDeletion(m *machine.Machine, d change.Deletion) error {
 	if _, err := m.Journal().DismissDeletion(d.Source, d.Before.ID); err != nil {
 		return fmt.Errorf("dismissing the deletion in %s: %w", d.Path, err)
 	}
+	releaseIfAnswered(ctx, m, d.Source)
 	return nil
 }
 

@@ -2,15 +2,12 @@ package dismiss
 
 import (
 	"context"
-	"fmt"
 
 	"go.uber.org/zap"
 
 	"coffer/app/gateway"
 	"coffer/app/op"
 	"coffer/daemon/service/endpoint"
-	"coffer/internal/action"
-	"coffer/internal/errhint"
 	"coffer/machine"
 )
 
@@ -20,15 +17,8 @@ func ExpiryHold(ctx context.Context, s *op.Session, m *machine.Machine, bucket s
 	if _, err := gateway.FindBucket(ctx, m, bucket); err != nil {
 		return err
 	}
-	alert, deletions := m.BucketWarnings(bucket)
-	if alert != nil {
-		return errhint.Do(fmt.Errorf("the bucket %q has an open ransomware alert", bucket), "Resolve it first", action.ShowStatus)
-	}
-
-	for _, d := range deletions {
-		if err := forgetDeletion(m, d); err != nil {
-			return err
-		}
+	if err := m.DismissBucketDeletions(bucket); err != nil {
+		return err
 	}
 	if err := releaseRules(ctx, m, bucket); err != nil {
 		return err

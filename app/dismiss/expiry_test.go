@@ -63,4 +63,15 @@ func TestOwnerEndsExpiryHold(t *testing.T) {
 	storeHold()
 	u.Check(dismiss.Deletion(ctx, u.Open(), u.Open().Deletions()[0]))
 	wantHold(false)
+
+	// The backup of an emptied bucket fails instead of reporting a mass deletion.
+	app.Delete("kept")
+	u.WantOutput("unexpectedly empty", cli.ExitFailed, "backup", "/s3/app")
+	wantHold(true)
+	storeHold()
+	app.Put("kept", "x")
+	u.Coffer(cli.ExitOK, "backup", "/s3/app")
+	wantHold(true)
+	u.Coffer(cli.ExitOK, "s3", "resume", "app")
+	wantHold(false)
 }
