@@ -345,21 +345,17 @@ func (c *driveCheck) delete(ctx context.Context, id string) error {
 // retryRequest calls request and retries temporary errors with backoff, since drives apply rate limits. The returned
 // error matches [fs.ErrNotExist] or has a [Code].
 func retryRequest[T any](ctx context.Context, method string, request func() (T, error)) (none T, err error) {
-	for attempt := 1; ; attempt++ {
-		result, err := await(ctx, request)
+	for range sleep.Attempts(ctx, checkAttempts, 500*time.Millisecond) {
+		var result T
+		result, err = await(ctx, request)
 		switch {
 		case err == nil, errors.Is(err, fs.ErrNotExist):
 			return result, err
 		case errors.Is(err, ErrFull), isFatal(err):
 			return none, fmt.Errorf("%w: %s: %v", codeOf(err), method, err)
-		case attempt == checkAttempts:
-			return none, fmt.Errorf("%w: %s: %v", ErrOffline, method, err)
-		}
-
-		if !sleep.For(ctx, 250*time.Millisecond<<attempt) {
-			return none, ctx.Err()
 		}
 	}
+	return none, cmp.Or(ctx.Err(), fmt.Errorf("%w: %s: %v", ErrOffline, method, err))
 }
 
 // inParallel calls fn concurrently for each item, and starts no further calls after the first error.

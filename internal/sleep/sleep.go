@@ -23,3 +23,15 @@ func Backoff(first, limit time.Duration, n int) time.Duration {
 	}
 	return first << n
 }
+
+// Attempts is the loop of an operation that is tried at most n times. It pauses between the attempts, for first and then twice
+// as long each time, and ends early if ctx is done. The first attempt is always made.
+func Attempts(ctx context.Context, n int, first time.Duration) func(yield func() bool) {
+	return func(yield func() bool) {
+		for pauses := range n {
+			if !yield() || pauses == n-1 || !For(ctx, first<<pauses) {
+				return
+			}
+		}
+	}
+}

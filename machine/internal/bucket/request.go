@@ -22,9 +22,6 @@ import (
 // Requests for single objects use only the signer of minio-go, because its client cannot reproduce every object. It refuses
 // blank keys and most values of Expires, drops tags with letters outside ASCII, and has no conditional deletion.
 
-// maxRetryDelay ends the retries of a request. The delays double, so all of them together take about twice as long.
-const maxRetryDelay = 4 * time.Second
-
 // request is an S3 request for one object, or for the bucket if it has no key.
 type request struct {
 	method string
@@ -40,18 +37,16 @@ func bodyOf(text string) *io.SectionReader {
 
 // send sends a request, and repeats it for a few seconds while the gateway is unavailable. The caller must close the body of
 // the response. An error response is returned as a [minio.ErrorResponse].
-func (c *client) send(ctx context.Context, q request) (*http.Response, error) {
-	for delay := 100 * time.Millisecond; ; delay *= 2 {
-		r, err := c.sendOnce(ctx, q)
+func (c *client) send(ctx context.Context, q request) (r *http.Response, err error) {
+	for range sleep.Attempts(ctx, 7, 100*time.Millisecond) {
+		r, err = c.sendOnce(ctx, q)
 		_, unreadable := errors.AsType[readError](err)
 		temporary := statusOf(err) == 0 || statusOf(err) == http.StatusServiceUnavailable
-		if err == nil || unreadable || !temporary || delay > maxRetryDelay {
+		if err == nil || unreadable || !temporary {
 			return r, err
 		}
-		if !sleep.For(ctx, delay) {
-			return nil, ctx.Err()
-		}
 	}
+	return nil, cmp.Or(ctx.Err(), err)
 }
 
 func (c *client) sendOnce(ctx context.Context, q request) (*http.Response, error) {
