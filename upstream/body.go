@@ -41,6 +41,20 @@ func Rewinder(body io.Reader) func() error {
 	}
 }
 
+// PutWithReserve calls put, which stores body. While that fails with [ErrFull], it calls release, which reports whether it has
+// freed some of the backend's reserved space, and tries again, at most the given number of times. A body that cannot seek gets
+// only one attempt.
+func PutWithReserve(body io.Reader, retries int, put func() (Info, error), release func() bool) (Info, error) {
+	rewind := Rewinder(body)
+	for ; ; retries-- {
+		info, err := put()
+		mayRetry := errors.Is(err, ErrFull) && retries > 0 && rewind != nil
+		if !mayRetry || !release() || rewind() != nil {
+			return info, err
+		}
+	}
+}
+
 type copyBuffer [256 << 10]byte
 
 var copyBuffers = sync.Pool{New: func() any { return new(copyBuffer) }}

@@ -20,45 +20,33 @@ const (
 	maxReserve = 32 << 20
 )
 
-// shrinkSteps limits how often one write takes space from the reserve.
+// shrinkSteps limits how often one write takes space from the reserve. One step may not be enough on a file system with large
+// clusters.
 const shrinkSteps = 8
 
-// putReserved stores an object, using the emergency reserve of disk space if the disk is full. It may use the whole
-// reserve if o.Reserve is set, and otherwise half.
+// putReserved stores an object, using the emergency reserve of disk space if the disk is full.
 func (b *Backend) putReserved(
 	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
 ) (upstream.Info, error) {
-	rewind := upstream.Rewinder(body)
-	info, err := b.putPlain(ctx, name, body, size, o)
-	canRepeat := rewind != nil && size >= 0
-	if !errors.Is(err, upstream.ErrFull) || !canRepeat {
-		return info, err
-	}
-
-	var keep int64
-	if !o.Reserve {
-		_, whole, roomErr := disk.Space(b.dir)
-		if roomErr != nil {
-			return info, err
-		}
-		keep = reserveSize(whole) / 2
-	}
-
-	// One step may not be enough on a file system with large clusters.
-	for range shrinkSteps {
-		if !errors.Is(err, upstream.ErrFull) || !b.shrinkReserve(size, keep) || rewind() != nil {
-			break
-		}
-		info, err = b.putPlain(ctx, name, body, size, o)
-	}
-	return info, err
+	put := func() (upstream.Info, error) { return b.putPlain(ctx, name, body, size, o) }
+	release := func() bool { return size >= 0 && b.shrinkReserve(size, o) }
+	return upstream.PutWithReserve(body, shrinkSteps, put, release)
 }
 
 func reserveSize(disk int64) int64 { return min(max(disk/1000, minReserve), maxReserve) }
 
-// shrinkReserve truncates the reserve file, which holds emergency space, to make room for an object of the given size
-// and its parent directories. keep is the minimum size to leave. It reports whether any space was freed.
-func (b *Backend) shrinkReserve(size, keep int64) bool {
+// shrinkReserve truncates the reserve file to make room for an object of the given size and its parent directories. It leaves
+// half of the reserve unless o.Reserve is set, and reports whether any space was freed.
+func (b *Backend) shrinkReserve(size int64, o upstream.PutOptions) bool {
+	var keep int64
+	if !o.Reserve {
+		_, whole, err := disk.Space(b.dir)
+		if err != nil {
+			return false
+		}
+		keep = reserveSize(whole) / 2
+	}
+
 	file, err := b.root.OpenFile(layout.Reserve, os.O_RDWR, 0)
 	if err != nil {
 		return false

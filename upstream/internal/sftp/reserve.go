@@ -18,8 +18,8 @@ const (
 )
 
 // cleanUp removes abandoned temporary files, and creates the reserve file if it is missing. The reserve is a placeholder
-// that [Backend.putReserved] deletes to free space on a full disk. It is filled with random bytes, because the file
-// system might compress zeros.
+// that [Backend.putReserved] deletes to free space on a full disk. SFTP cannot allocate space, so unlike the reserve of
+// a local folder, it has to be uploaded. It is therefore small, and filled with random bytes in case zeros are compressed.
 func (b *Backend) cleanUp(ctx context.Context, s *session) error {
 	if err := b.sweep(ctx, s); err != nil {
 		return err

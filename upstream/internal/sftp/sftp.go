@@ -292,20 +292,14 @@ func (b *Backend) checkConditions(ctx context.Context, s *session, name string, 
 	return o.CheckConditions(func() (upstream.Info, error) { return b.describe(ctx, s, name) })
 }
 
-// putReserved writes an object, using emergency disk space if necessary. If the disk is full and body can be rewound,
-// it deletes the file that reserves this space and retries. On success, it removes abandoned files and tries to reserve
-// the space again.
+// putReserved writes an object, and deletes the reserve file if the disk is full. On success, it removes abandoned files and
+// tries to reserve the space again.
 func (b *Backend) putReserved(
 	ctx context.Context, s *session, name string, body io.Reader, size int64, o upstream.PutOptions,
 ) (upstream.Info, error) {
-	rewind := upstream.Rewinder(body)
-	info, err := b.put(ctx, s, name, body, size, o)
-	if errors.Is(err, upstream.ErrFull) && rewind != nil {
-		freed := s.remove(ctx, b.path(layout.Reserve)) == nil
-		if freed && rewind() == nil {
-			info, err = b.put(ctx, s, name, body, size, o)
-		}
-	}
+	put := func() (upstream.Info, error) { return b.put(ctx, s, name, body, size, o) }
+	release := func() bool { return s.remove(ctx, b.path(layout.Reserve)) == nil }
+	info, err := upstream.PutWithReserve(body, 1, put, release)
 	if err != nil {
 		return upstream.Info{}, err
 	}
