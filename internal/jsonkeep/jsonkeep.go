@@ -1,11 +1,13 @@
 // Package jsonkeep reads and writes JSON objects without losing the fields that a later version of coffer has added.
+//
+// An embedded fallback field of encoding/json/v2 would not be enough in the stored structs themselves: they must stay comparable,
+// and keyring/FORMAT.md breaks ties by their text with all fields sorted by name.
 package jsonkeep
 
 import (
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"maps"
-	"reflect"
-	"strings"
 )
 
 // Unknown contains the fields of a JSON object that its struct lacks. It is comparable. The zero value has no fields.
@@ -36,23 +38,18 @@ func (u Unknown) With(other Unknown) Unknown {
 	return all.unknown()
 }
 
-// Unmarshal is like [json.Unmarshal], but preserves the JSON fields that T does not declare. It stores those fields
-// in the given [Unknown]. T must be a struct whose exported fields all have a name in their json tag.
+// Unmarshal is like [json.Unmarshal], but stores the JSON fields that the struct T does not declare in unknown.
 func Unmarshal[T any](raw []byte, known *T, unknown *Unknown) error {
-	if err := json.Unmarshal(raw, known); err != nil {
-		return err
-	}
-	var rest fields
-	if err := json.Unmarshal(raw, &rest); err != nil {
-		return err
-	}
+	all := struct {
+		Known *T     `json:",embed"`
+		Rest  fields `json:",embed"`
+	}{Known: known}
 
-	for field := range reflect.TypeFor[T]().Fields() {
-		// Package json ignores the case of names.
-		tag, _, _ := strings.Cut(field.Tag.Get("json"), ",")
-		maps.DeleteFunc(rest, func(name string, _ json.RawMessage) bool { return strings.EqualFold(name, tag) })
+	// Stored files keep their meaning only under the rules of version 1, which for example ignore the case of names.
+	if err := jsonv2.Unmarshal(raw, &all, json.DefaultOptionsV1()); err != nil {
+		return err
 	}
-	*unknown = rest.unknown()
+	*unknown = all.Rest.unknown()
 	return nil
 }
 

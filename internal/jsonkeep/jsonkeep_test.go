@@ -20,3 +20,26 @@ func TestRoundTrip(t *testing.T) {
 		t.Errorf("got %s, %v", got, err)
 	}
 }
+
+// Version 2 of package json would reject or misread these objects by default.
+func TestRulesOfVersion1(t *testing.T) {
+	for raw, want := range map[string]string{
+		`null`:                            `{"a_b":""}`,
+		`{"A_B": "known", "ab": "other"}`: `{"a_b":"known","ab":"other"}`,
+		`{"a_b": "1", "a_b": "2"}`:        `{"a_b":"2"}`,
+		`{"x": {"y": 1}, "x": {"z": 2}}`:  `{"a_b":"","x":{"z":2}}`,
+		`{"Known": 1, "Rest": 2, "": 3}`:  `{"":3,"Known":1,"Rest":2,"a_b":""}`,
+		"{\"a_b\": \"not UTF-8: \xff\"}":  "{\"a_b\":\"not UTF-8: \ufffd\"}",
+	} {
+		var known struct {
+			AB string `json:"a_b"`
+		}
+		var unknown Unknown
+		if err := Unmarshal([]byte(raw), &known, &unknown); err != nil {
+			t.Errorf("%s: %v", raw, err)
+		}
+		if got, err := Marshal(known, unknown); string(got) != want || err != nil {
+			t.Errorf("%s: got %s, %v; want %s", raw, got, err, want)
+		}
+	}
+}
