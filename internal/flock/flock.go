@@ -1,4 +1,7 @@
 // Package flock provides advisory file locks, which the system releases when the process exits.
+//
+// github.com/gofrs/flock cannot replace it. That module opens the file itself, so root would follow a user's symlinks and leave
+// files that the user cannot open. On Windows it locks the first byte, which would not exclude earlier releases of coffer.
 package flock
 
 import (
