@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"coffer/backup/snapshot"
+	"coffer/internal/subpath"
 )
 
 // filesPrefix starts the path of each of [Config.Files] in a snapshot.
@@ -71,8 +72,7 @@ func leadsOutOf(root, link string) bool {
 	if err != nil {
 		return !errors.Is(err, fs.ErrNotExist)
 	}
-	rel, err := filepath.Rel(root, target)
-	return err != nil || !filepath.IsLocal(rel)
+	return !subpath.Contains(root, target)
 }
 
 // recordSnapshot makes s the snapshot that [Backup.Status] describes. The caller must save the state.

@@ -10,7 +10,6 @@ import (
 	"os/user"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -20,6 +19,7 @@ import (
 	"coffer/backup/snapshot"
 	"coffer/backup/tree"
 	"coffer/internal/ignore"
+	"coffer/internal/subpath"
 )
 
 // BackupOptions configures a backup. Source and Path are required.
@@ -206,7 +206,7 @@ func (o *Input) comparison() change.Options {
 
 	excluded := func(name string, size int64) bool {
 		path := filepath.Join(o.Path, name)
-		onShare := func(share string) bool { return strings.HasPrefix(path+"/", share+"/") }
+		onShare := func(share string) bool { return subpath.Within(share, path) }
 		if rules().Excludes(name[1:], false) || slices.ContainsFunc(shares(), onShare) {
 			return true
 		}

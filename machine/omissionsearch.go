@@ -92,7 +92,7 @@ func (s *omissionSearch) isSoftware(path string) bool { return isSoftwareIn(s.fo
 
 // isSoftwareIn is like [omissionSearch.isSoftware] for a path that the backup of folder has come across.
 func isSoftwareIn(folder config.Folder, path string) bool {
-	contains := func(dir string) bool { return strings.HasPrefix(path+"/", dir+"/") }
+	contains := func(dir string) bool { return subpath.Within(dir, path) }
 	if slices.ContainsFunc(systemDirs, contains) && !slices.ContainsFunc(dataDirs, contains) {
 		return true
 	}

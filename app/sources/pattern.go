@@ -13,6 +13,7 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/errhint"
 	"coffer/internal/ignore"
+	"coffer/internal/subpath"
 )
 
 // patternReader turns what a user has typed into exclude patterns. The name of an existing file is taken literally, even
@@ -151,11 +152,10 @@ func (r patternReader) relative(f config.Folder, path string) string {
 		}
 	}
 
-	rel, err := filepath.Rel(f.Path, path)
-	if err != nil || rel == "." || !filepath.IsLocal(rel) {
-		return ""
+	if rel, _ := subpath.Rel(f.Path, path); rel != "." {
+		return rel
 	}
-	return filepath.ToSlash(rel)
+	return ""
 }
 
 // patternForPath returns the pattern of f for the absolute path that typed stands for, or "" if that is not below f.

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"coffer/internal/subpath"
 )
 
 // BucketsDir is the directory in which the backups show buckets by default.
@@ -15,8 +17,8 @@ const BucketsDir = "/s3"
 // slash. The bucket need neither exist nor be backed up. s must be complete.
 func (s *Settings) BucketAt(file string) (f Folder, name string, ok bool) {
 	for _, f := range s.Folders {
-		if rel, err := filepath.Rel(f.Path, file); f.Bucket != "" && err == nil && filepath.IsLocal(rel) {
-			return f, path.Join("/", filepath.ToSlash(rel)), true
+		if rel, ok := subpath.Rel(f.Path, file); ok && f.Bucket != "" {
+			return f, path.Join("/", rel), true
 		}
 	}
 

@@ -11,6 +11,7 @@ import (
 	"coffer/internal/action"
 	"coffer/internal/calendar"
 	"coffer/internal/errhint"
+	"coffer/internal/subpath"
 )
 
 // Folder is something to back up: a directory, a file, the output of a command, or a bucket of the S3 gateway.
@@ -67,9 +68,9 @@ func FolderName(path string) string {
 	if err != nil || home == "/" || isOtherSystemPath(path) {
 		return path
 	}
-	if rel, err := filepath.Rel(home, path); err == nil && filepath.IsLocal(rel) {
+	if rel, ok := subpath.Rel(home, path); ok {
 		// Names use forward slashes on all systems. The home directory itself becomes "~".
-		return strings.TrimSuffix("~/"+filepath.ToSlash(rel), "/.")
+		return strings.TrimSuffix("~/"+rel, "/.")
 	}
 	return filepath.FromSlash(path)
 }

@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"coffer/internal/subpath"
 )
 
 // OwnDirs returns the folders that coffer writes to: state, cache, and targets on this machine.
@@ -52,8 +54,7 @@ func (s *Settings) CheckNotOwnDir(path string) error {
 // through aliases such as symlinks, except on network shares, which may hang and are therefore compared lexically.
 func Within(dir, path string) (rel string, ok bool) {
 	if OnShare(dir) || OnShare(path) {
-		rel, err := filepath.Rel(dir, path)
-		return filepath.ToSlash(rel), err == nil && filepath.IsLocal(rel)
+		return subpath.Rel(dir, path)
 	}
 
 	top := withoutLinks(dir)

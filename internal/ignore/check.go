@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"coffer/internal/subpath"
 )
 
 // Folder parses the exclude patterns configured for a folder, which may start with the folder's absolute path.
@@ -132,12 +134,12 @@ func (p *pattern) whyIneffective(folder, line string, rules Rules) (why, instead
 // suggest returns a pattern of the same kind as p for the absolute path, which may contain wildcards. It returns "" if path is
 // not below folder.
 func (p *pattern) suggest(folder, path string) string {
-	rel, err := filepath.Rel(folder, path)
-	if err != nil || rel == "." || !filepath.IsLocal(rel) {
+	rel, ok := subpath.Rel(folder, path)
+	if !ok || rel == "." {
 		return ""
 	}
 
-	instead := anchor(folder, filepath.ToSlash(rel))
+	instead := anchor(folder, rel)
 	if p.dirOnly {
 		instead += "/"
 	}

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"coffer/internal/config"
+	"coffer/internal/servicectl"
 )
 
 // stopTimeout is how long a command may still run after SIGTERM, before it is killed.
@@ -150,7 +151,7 @@ func prepareUnit(ctx context.Context, username string, args []string, options ..
 		signalErr := cmd.Process.Signal(syscall.SIGTERM)
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*stopTimeout)
 		defer cancel()
-		return errors.Join(signalErr, exec.CommandContext(ctx, "systemctl", manager, "stop", unit).Run())
+		return errors.Join(signalErr, servicectl.Run(ctx, "systemctl", manager, "stop", unit))
 	}
 	return cmd, nil
 }

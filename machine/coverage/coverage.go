@@ -17,6 +17,7 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/ignore"
 	"coffer/internal/problem"
+	"coffer/internal/subpath"
 	"coffer/machine"
 )
 
@@ -154,8 +155,8 @@ func isAccepted(f config.Folder, path string) bool {
 
 // entryFor returns path as a list in the settings of f has it: relative to f if it is inside, and otherwise absolute.
 func entryFor(f config.Folder, path string) string {
-	if rel, err := filepath.Rel(f.Path, path); err == nil && filepath.IsLocal(rel) {
-		return filepath.ToSlash(rel)
+	if rel, ok := subpath.Rel(f.Path, path); ok {
+		return rel
 	}
 	return path
 }
