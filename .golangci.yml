@@ -256,8 +256,6 @@ linters:
             - "!$test"
             - "!${base-path}/keyring/getkey/*.go" # prompts
             - "!${base-path}/backup/change/journal.go" # words the warnings that are part of a backup's report
-            - "!${base-path}/backup/snapshot/forget.go"
-            - "!${base-path}/proxy/objects/store.go" # only a command converts format 1
           deny: [{pkg: coffer/internal/action, desc: "the engine, storage and protocols know nothing about commands"}]
         vault-client: # the client must not link the server
           files: ["${base-path}/vault/client/**", "!$test"]

@@ -3,6 +3,7 @@ package machine
 import (
 	"errors"
 
+	"coffer/backup/snapshot"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/errhint"
@@ -12,8 +13,8 @@ import (
 	"coffer/vault/client"
 )
 
-// HintOf is like [errhint.Of], for an error that may come from a target, the key file or the vault. Those packages know
-// nothing about commands, so it supplies the advice for those of their errors whose remedy is one.
+// HintOf is like [errhint.Of], for an error that may come from the engine, a target, the key file or the vault. Those
+// packages know nothing about commands, so it supplies the advice for those of their errors whose remedy is one.
 func HintOf(err error) advice.Hint {
 	var remedy advice.Hint
 	switch {
@@ -21,6 +22,8 @@ func HintOf(err error) advice.Hint {
 		remedy = advice.Do("The disk may be failing, so replace it", action.MoveTarget)
 	case errors.Is(err, layout.ErrDownload):
 		remedy = advice.Do("Move its backups to another place", action.MoveTarget)
+	case errors.Is(err, snapshot.ErrUndeletedDamaged):
+		remedy = advice.Do("To see what is missing", action.Repair)
 	case errors.Is(err, keyring.ErrKeyFileDamaged):
 		remedy = advice.Do("Rename this file, then recover the key", action.Recover)
 	case errors.Is(err, client.ErrFileDamaged):

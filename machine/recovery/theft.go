@@ -243,5 +243,5 @@ func republish(ctx context.Context, repo *machine.Repository, listing *catalog.L
 
 func notRecoveredGap(target string, err error, hint advice.Hint) report.Gap {
 	text := fmt.Sprintf("Some backups were deleted from %q and were not fully recovered: %s.", target, human.Line(err.Error()))
-	return report.Gap{Kind: report.Failed, Text: text, Hint: hint.Or(errhint.Of(err))}
+	return report.Gap{Kind: report.Failed, Text: text, Hint: hint.Or(machine.HintOf(err))}
 }

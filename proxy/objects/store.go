@@ -48,9 +48,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/semaphore"
 
-	"coffer/internal/action"
 	"coffer/internal/disk"
-	"coffer/internal/errhint"
 	"coffer/proxy/internal/cache"
 	"coffer/proxy/internal/index"
 	"coffer/seal"
@@ -76,8 +74,7 @@ var (
 
 	// ErrFormat1 means that the store has objects whose files have names of format 1. Without refusing them, this release
 	// would take the objects for lost, and their files for garbage. See [Conversion].
-	ErrFormat1 = errhint.Do(errors.New("some S3 objects are still in the format of coffer 1.0.0-rc.1"),
-		"Convert them", action.MoveObjects)
+	ErrFormat1 = errors.New("some S3 objects are still in the format of coffer 1.0.0-rc.1")
 
 	// ErrVersioningEnabled means that versioning was enabled during a write that would have replaced a version.
 	ErrVersioningEnabled = errors.New("versioning was enabled on the bucket during this write")

@@ -280,7 +280,7 @@ func (k *keyKeeper) problems() (all problem.List) {
 	if k.failure != nil && (k.state.HasChanges() || !isReported) {
 		const general = "the access keys of the S3 gateway are not up to date on its target"
 		all = append(all, problem.Problem{
-			ID: "access keys", Kind: problem.Endpoint, Anonymized: general, Hint: machine.HintOf(k.failure),
+			ID: "access keys", Kind: problem.Endpoint, Anonymized: general, Hint: hintOf(k.failure),
 			Text: human.Sentence(fmt.Sprint(general, ": ", k.failure)),
 		})
 	}

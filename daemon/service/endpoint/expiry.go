@@ -152,7 +152,7 @@ func stoppedRules(m *machine.Machine, bucket string, x proxy.BucketExpiry) (foun
 		found.SetSubject("waiting:" + bucket)
 		found[0].Anonymized = "lifecycle rules of the S3 gateway are on hold"
 	case x.Err != nil:
-		found.Warn(problem.Lifecycle, machine.HintOf(x.Err), "the lifecycle rules of %q cannot run: %v", bucket, x.Err)
+		found.Warn(problem.Lifecycle, hintOf(x.Err), "the lifecycle rules of %q cannot run: %v", bucket, x.Err)
 		found.SetSubject("failing:" + bucket)
 		found[0].Anonymized = "lifecycle rules of the S3 gateway cannot run"
 		found[0].Timing = problem.Timing{Transient: true, After: 24 * time.Hour}

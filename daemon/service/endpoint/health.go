@@ -144,11 +144,20 @@ func (h *health) problems(t *machine.Target) problem.List {
 	return problem.List{p}
 }
 
+// hintOf is like [machine.HintOf], for an error that may also come from the gateway's store.
+func hintOf(err error) advice.Hint {
+	var remedy advice.Hint
+	if errors.Is(err, objects.ErrFormat1) {
+		remedy = advice.Do("Convert them", action.MoveObjects)
+	}
+	return machine.HintOf(err).Or(remedy)
+}
+
 // explainFailure describes the gateway's failure on target t for the user, and suggests a remedy if one is known. It
 // uses the raw error message only as a last resort, because the message contains an unreadable encrypted object name.
 func explainFailure(t *machine.Target, err error) (reason string, remedy advice.Hint) {
 	err = t.Explain(err)
-	remedy = machine.HintOf(err)
+	remedy = hintOf(err)
 	switch {
 	case errors.Is(err, objects.ErrEpochEnded):
 		return "another computer's gateway uses its target", nil

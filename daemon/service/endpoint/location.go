@@ -244,7 +244,7 @@ func followMove(ctx context.Context, t *machine.Target) (*machine.Target, error)
 	}
 	next, keys, err := targetOf(ctx, t.Machine, c.local.Moved)
 	if errors.Is(err, errNoNewTarget) {
-		hint := machine.HintOf(err).Do("If it is lost, start over without its objects", action.KeepEndpointHere)
+		hint := hintOf(err).Do("If it is lost, start over without its objects", action.KeepEndpointHere)
 		return nil, errhint.Advise(errNoNewTarget, hint)
 	}
 	if err != nil {

@@ -117,7 +117,7 @@ func (runner *Runner) Move(ctx context.Context, q *MoveRequest) (MoveStatus, err
 		runner.mover.wake()
 	}
 	if err != nil {
-		return MoveStatus{Error: err.Error(), Hint: machine.HintOf(err)}, nil
+		return MoveStatus{Error: err.Error(), Hint: hintOf(err)}, nil
 	}
 	return runner.mover.update(func(s *MoveStatus) { s.Target = e.target.Name }), nil
 }
@@ -387,7 +387,7 @@ func (mv *mover) attempt(ctx context.Context, e *instance) error {
 		*s = MoveStatus{Running: len(mv.wakeup) > 0}
 		if err != nil {
 			s.Error = err.Error()
-			s.Hint = machine.HintOf(err)
+			s.Hint = hintOf(err)
 			s.fenced = errors.Is(err, objects.ErrEpochEnded) || errors.Is(err, ErrOtherEndpoint)
 		}
 	})
