@@ -255,7 +255,6 @@ linters:
             - "${base-path}/{backup,keyring,proxy,seal,upstream,vault}/**"
             - "!$test"
             - "!${base-path}/keyring/getkey/*.go" # prompts
-            - "!${base-path}/backup/change/journal.go" # words the warnings that are part of a backup's report
           deny: [{pkg: coffer/internal/action, desc: "the engine, storage and protocols know nothing about commands"}]
         vault-client: # the client must not link the server
           files: ["${base-path}/vault/client/**", "!$test"]

@@ -12,7 +12,6 @@ import (
 	"coffer/app/keys"
 	"coffer/app/op"
 	"coffer/app/targets"
-	"coffer/backup/change"
 	"coffer/backup/report"
 	"coffer/daemon/service"
 	"coffer/internal/action"
@@ -161,7 +160,7 @@ func (r *recoveryRun) replaceMachine(ctx context.Context, s *op.Session, old old
 	err = errors.Join(failed, reportRecovery(s, restored, gaps))
 	r.adviseOnTheft(s, m, old.trusted)
 	if restored.afterAttack && !old.trusted.stolen() {
-		s.Suggest(advice.Do(change.ReplaceKeyAdvice, action.ReplaceKey))
+		s.Suggest(advice.Do(machine.ReplaceKeyAdvice, action.ReplaceKey))
 	}
 	return &RecoverResult{Outcome: op.OutcomeFromError(err), Installation: installation, Notes: restored.notes}, err
 }

@@ -8,10 +8,10 @@ import (
 	"slices"
 
 	"coffer/app/op"
-	"coffer/backup/change"
 	"coffer/backup/report"
 	"coffer/internal/action"
 	"coffer/internal/advice"
+	"coffer/machine"
 	"coffer/machine/catalog"
 )
 
@@ -84,7 +84,7 @@ func hintAfterRestore(r catalog.RestoreResult) advice.Hint {
 	if !r.Reminder {
 		return nil
 	}
-	return advice.Do(change.ReplaceKeyAdvice, action.ReplaceKey).
+	return advice.Do(machine.ReplaceKeyAdvice, action.ReplaceKey).
 		Do("The backups from the attack are kept until you dismiss the reminder in the status", action.ShowStatus)
 }
 

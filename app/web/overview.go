@@ -23,6 +23,7 @@ import (
 	"coffer/internal/human"
 	"coffer/internal/problem"
 	"coffer/internal/udisks"
+	"coffer/machine"
 	"coffer/machine/catalog"
 )
 
@@ -65,7 +66,7 @@ func (w *Web) overview(*http.Request) (page, error) {
 		CanEject:  canEject,
 	}
 	for _, reminder := range m.Reminders() {
-		b.Reminders = append(b.Reminders, reminder.Notice())
+		b.Reminders = append(b.Reminders, machine.ReminderNotice(reminder))
 	}
 	slices.SortStableFunc(b.Deletions, func(x, y change.Deletion) int { return y.Time.Compare(x.Time) })
 

@@ -270,8 +270,8 @@ func (d *Detector) addOutages(ctx context.Context, o *Observation) {
 
 // Result is what a backup must tell the user.
 type Result struct {
-	Notices []report.Gap       // a new deletion event and the open alert; they do not make the backup incomplete
-	Failed  []report.FileError // directories that lack a disk of their pool
+	Detections []report.Detection // a new deletion event and the open alert; they do not make the backup incomplete
+	Failed     []report.FileError // directories that lack a disk of their pool
 }
 
 // Record writes the findings of [Detector.Observe] to the journal, and returns the warnings for the user. Pass the
@@ -286,12 +286,12 @@ func (d *Detector) Record(ctx context.Context, o *Observation, saved *snapshot.S
 		err := d.journal.update(saved.Source, func(r *Record) {
 			stale = r.Previous != nil && (o.basedOn == nil || o.basedOn.ID != r.Previous.ID)
 			if !stale {
-				result.Notices = o.apply(r, saved)
+				result.Detections = o.apply(r, saved)
 			}
 		})
 		if err != nil {
 			d.warn(err)
-			result.Notices = o.apply(&Record{Source: saved.Source}, saved)
+			result.Detections = o.apply(&Record{Source: saved.Source}, saved)
 			break
 		}
 		if !stale {
@@ -333,17 +333,17 @@ func (o *Observation) raiseAlert(r *Record) {
 	r.Alert.Files = max(r.Alert.Files, o.attack.Encrypted)
 }
 
-// apply adds the observation to r, and returns the notices for the user.
-func (o *Observation) apply(r *Record, saved *snapshot.Snapshot) (notices []report.Gap) {
+// apply adds the observation to r, and returns what the user must be told.
+func (o *Observation) apply(r *Record, saved *snapshot.Snapshot) (found []report.Detection) {
 	o.raiseAlert(r)
 	if saved.Order().After(r.LatestOrder) {
 		r.LatestOrder = saved.Order().UTC()
 	}
 	if r.Alert != nil {
-		notices = append(notices, r.Alert.Notice())
+		found = append(found, r.Alert.Detection())
 	}
 	if saved.IsCheckpoint() || o.superseded {
-		return notices
+		return found
 	}
 
 	r.Tallies = slices.DeleteFunc(r.Tallies, func(d deletionTally) bool {
@@ -355,20 +355,20 @@ func (o *Observation) apply(r *Record, saved *snapshot.Snapshot) (notices []repo
 	partOfAttack := r.Alert != nil && o.summary.Encrypted > 0
 	if o.Previous != nil && !partOfAttack {
 		if event, isNew := o.addToTally(r); isNew {
-			notices = append(notices, event.Notice())
+			found = append(found, event.Detection())
 		}
 	}
 
 	// A snapshot that lacks files for want of space is no state to go back to.
 	if saved.Incomplete {
-		return notices
+		return found
 	}
 	if o.Previous == nil || r.Previous == nil || !o.previous.Order().After(saved.Order()) {
 		r.Previous = &snapshotStub{Ref: refOf(saved), MachineID: o.now.MachineID, Key: o.now.key, Root: tree.EncodeEntry(&saved.Root)}
 		r.PoolOutages = o.outages
 		r.FileSystems = o.fileSystems
 	}
-	return notices
+	return found
 }
 
 // addToTally records this backup's deletions in r. Related deletions in consecutive backups are summed into one

@@ -264,8 +264,8 @@ func TestOldDiskRepeatsNoWarning(t *testing.T) {
 	_, err := m.journal().Dismiss(source)
 	m.check(err)
 
-	if _, rep := m.backUpTo(offline); len(rep.Notices) > 0 {
-		t.Errorf("the old disk causes %+v", rep.Notices)
+	if _, rep := m.backUpTo(offline); len(rep.Detections) > 0 {
+		t.Errorf("the old disk causes %+v", rep.Detections)
 	}
 }
 
@@ -445,7 +445,7 @@ func TestDeletionOnFullTarget(t *testing.T) {
 		if !errors.Is(err, backup.ErrOmitted) {
 			t.Fatal(err)
 		}
-		notices += len(r.Notices)
+		notices += len(r.Detections)
 	}
 
 	backUp()

@@ -11,8 +11,6 @@ import (
 
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
-	"coffer/internal/action"
-	"coffer/internal/advice"
 	"coffer/internal/human"
 	"coffer/internal/statefile"
 )
@@ -42,18 +40,14 @@ type Deletion struct {
 	Before  Ref       // the last snapshot that has them
 }
 
-// Notice returns a warning about the deletion, with the command that restores the files. The command specifies the
-// snapshot by ID, so that it fails if the snapshot has expired instead of restoring from a different one.
-func (d Deletion) Notice() report.Gap {
+// Detection describes the deletion.
+func (d Deletion) Detection() report.Detection {
 	what := "disappeared from"
 	if d.Emptied > 0 {
 		what = "were " + Counts{Deleted: d.Files, Emptied: d.Emptied}.Fate() + " in"
 	}
-	return report.Gap{
-		Kind: report.Deleted,
-		Text: fmt.Sprintf("%s %s %s %s.", human.Count(d.Files, "file"), what, human.Folder(d.Path), when(d.Time)),
-		Hint: advice.Do("If that was a mistake and they are still missing", action.RestoreMissing.For(d.Path, d.Before.ID)),
-	}
+	text := fmt.Sprintf("%s %s %s %s.", human.Count(d.Files, "file"), what, human.Folder(d.Path), when(d.Time))
+	return report.Detection{Kind: report.Deleted, Text: text, Folder: d.Path, Before: d.Before.ID}
 }
 
 // Alert is a warning that ransomware may have encrypted files of a source. It stays open until it is dismissed, or until a
@@ -113,15 +107,9 @@ func (a Alert) RestoreWarning() report.Gap {
 	}
 }
 
-// Notice describes the alert, with one hint line for each possible response.
-func (a Alert) Notice() report.Gap {
-	return report.Gap{
-		Kind: report.Ransomware,
-		Text: a.String(),
-		Hint: advice.Say("Eject and unplug your backup disk now, if one is connected.").
-			Do("Clean or replace this computer, then connect the disk and rewind", action.RestoreExact.For(a.Source, a.Before.ID)).
-			Do("If you encrypted them yourself, or already have them back", action.DismissAlert),
-	}
+// Detection describes the alert.
+func (a Alert) Detection() report.Detection {
+	return report.Detection{Kind: report.Ransomware, Text: a.String(), Folder: a.Source, Before: a.Before.ID}
 }
 
 func when(t time.Time) string { return human.When(t, time.Now()) }
@@ -165,23 +153,6 @@ type Reminder struct {
 	DismissedAt *time.Time `json:"dismissed,omitempty"`
 	Earlier     *Reminder  `json:"earlier,omitempty"` // of a previous attack; it keeps holding its snapshots
 }
-
-// Notice describes the reminder, with the steps that end it.
-func (r Reminder) Notice() report.Gap {
-	source, before := r.Alert.Source, r.Alert.Before
-	return report.Gap{
-		Kind: report.Ransomware,
-		Text: fmt.Sprintf("You rewound %s after a ransomware alert. The backups from %s up to the rewind are kept for now.",
-			human.Folder(source), when(before.Time)),
-		Hint: advice.Say("Check that your files open.").
-			Do(ReplaceKeyAdvice, action.ReplaceKey).
-			Do("Then let those backups expire", action.DismissReminder.For(source)).
-			Do("If files are still damaged, rewind again first", action.RestoreExact.For(source, before.ID)),
-	}
-}
-
-// ReplaceKeyAdvice introduces the advice to replace the key after an attack.
-const ReplaceKeyAdvice = "The malware may have copied your backup key, so replace it"
 
 // deletionTally accumulates the deletions of consecutive backups. It becomes a [Deletion] once it is large enough.
 type deletionTally struct {

@@ -39,7 +39,7 @@ type machine struct {
 	repos  []*target
 
 	edit    func(*backup.BackupOptions)
-	notices []report.Gap // of all backups
+	notices []report.Detection // of all backups
 }
 
 type target struct {
@@ -208,7 +208,7 @@ func (m *machine) backUpTo(to *target) (*snapshot.Snapshot, report.Report) {
 	m.t.Helper()
 	s, rep, err := m.try(to)
 	m.check(err)
-	m.notices = append(m.notices, rep.Notices...)
+	m.notices = append(m.notices, rep.Detections...)
 	return s, rep
 }
 

@@ -68,6 +68,14 @@ const (
 	Failed         GapKind = "failed"          // any other step has failed
 )
 
+// Detection describes a mass deletion or a ransomware alert.
+type Detection struct {
+	Kind   GapKind // [Deleted] or [Ransomware]
+	Text   string  // one or more full sentences
+	Folder string  // written like the name of a source, such as "~/Photos"
+	Before string  // ID of the last snapshot that is not affected
+}
+
 // Equal reports whether g and other have the same kind, text and hint.
 func (g Gap) Equal(other Gap) bool { return g.key() == other.key() }
 

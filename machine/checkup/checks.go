@@ -89,7 +89,7 @@ var checks = []check{
 // ransomware reports each open ransomware alert, which keeps the status bad until the user responds.
 func ransomware(m *machine.Machine) (found problem.List) {
 	for _, alert := range m.Alerts() {
-		n := alert.Notice()
+		n := machine.Notice(alert.Detection())
 		if slices.ContainsFunc(m.Settings.Folders, func(f config.Folder) bool { return f.Name == alert.Source && f.Bucket != "" }) {
 			n.Hint = advice.Do("Stop the applications that use this bucket, and replace their access keys", action.ListAccessKeys).Then(n.Hint)
 		}
@@ -107,7 +107,7 @@ func ransomware(m *machine.Machine) (found problem.List) {
 // reminders reports each alert that a rewind has answered, until the user dismisses it.
 func reminders(m *machine.Machine) (found problem.List) {
 	for _, reminder := range m.Reminders() {
-		n := reminder.Notice()
+		n := machine.ReminderNotice(reminder)
 		found = append(found, problem.Problem{
 			ID:       "rewound",
 			Kind:     problem.Ransomware,
@@ -123,7 +123,7 @@ func reminders(m *machine.Machine) (found problem.List) {
 // massDeletions lists the mass deletions of the past week.
 func massDeletions(m *machine.Machine) (found problem.List) {
 	for _, event := range m.Deletions() {
-		n := event.Notice()
+		n := machine.Notice(event.Detection())
 		found = append(found, problem.Problem{
 			ID:       fmt.Sprintf("%s:%s%s", problem.MassDeletion, event.Before.ID, event.Path),
 			Kind:     problem.MassDeletion,
