@@ -171,7 +171,7 @@ linters:
           files: ["${base-path}/cmd/coffer-restore/**", "!$test"]
           list-mode: lax
           deny: *layers
-          allow: [coffer/backup,  coffer/internal, coffer/keyring, coffer/seal, coffer/upstream]
+          allow: [coffer/app/getkey, coffer/backup, coffer/internal, coffer/keyring, coffer/seal, coffer/upstream]
         cmd-coffer-vault:
           files: ["${base-path}/cmd/coffer-vault/**", "!$test"]
           list-mode: lax
@@ -197,6 +197,11 @@ linters:
           allow: [coffer/internal]
 
         # The features in app import each other in the order of app/doc.go, and never a front end.
+        app-getkey: # coffer-restore links it
+          files: ["${base-path}/app/getkey/**", "!$test"]
+          list-mode: lax
+          deny: *layers
+          allow: [coffer/internal, coffer/keyring, coffer/seal, coffer/vault/client]
         app-op:
           files: ["${base-path}/app/op/**", "!$test"]
           deny: &features [{pkg: coffer/app, desc: a feature imports only those before it in app/doc.go}]
@@ -224,7 +229,7 @@ linters:
           files: ["${base-path}/app/keys/**", "!$test"]
           list-mode: lax
           deny: *features
-          allow: [coffer/app/gateway, coffer/app/op]
+          allow: [coffer/app/gateway, coffer/app/getkey, coffer/app/op]
         app-targets:
           files: ["${base-path}/app/targets/**", "!$test"]
           list-mode: lax
@@ -239,7 +244,7 @@ linters:
           files: ["${base-path}/app/install/**", "!$test"]
           list-mode: lax
           deny: *features
-          allow: [coffer/app/gateway, coffer/app/keys, coffer/app/op, coffer/app/restore, coffer/app/sources, coffer/app/targets]
+          allow: [coffer/app/gateway, coffer/app/getkey, coffer/app/keys, coffer/app/op, coffer/app/restore, coffer/app/sources, coffer/app/targets]
 
         # Boundaries inside a layer
         vault-internal: # Raft orders commands but does not authorize them
@@ -251,10 +256,8 @@ linters:
           list-mode: lax
           allow: [coffer/vault/ppss]
         no-commands: # they return typed errors, and the layers above add the advice; see machine.HintOf
-          files:
-            - "${base-path}/{backup,keyring,proxy,seal,upstream,vault}/**"
-            - "!$test"
-            - "!${base-path}/keyring/getkey/*.go" # prompts
+          files: ["${base-path}/{backup,keyring,proxy,seal,upstream,vault}/**", "!$test"]
+          # internal/advice stays allowed for the type of report.Gap's hint. Without an action, it cannot name a command.
           deny: [{pkg: coffer/internal/action, desc: "the engine, storage and protocols know nothing about commands"}]
         vault-client: # the client must not link the server
           files: ["${base-path}/vault/client/**", "!$test"]

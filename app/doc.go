@@ -3,6 +3,7 @@
 // the settings, the notifications and the shell's completions. Each other feature has a package below it, which may
 // import only those listed before it:
 //
+//	getkey   the prompts for the backup key, which coffer-restore uses too
 //	op       the session, through which operations ask, tell and open the machine
 //	sources  adding, excluding and backing up folders
 //	gateway  the S3 gateway's buckets, access keys and moves

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"coffer/app/getkey"
 	"coffer/app/op"
 	"coffer/app/targets"
 	"coffer/internal/ask"
@@ -14,7 +15,6 @@ import (
 	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/internal/udisks"
-	"coffer/keyring/getkey"
 	"coffer/machine/setup"
 )
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"coffer/app/getkey"
 	"coffer/app/keys"
 	"coffer/app/op"
 	"coffer/daemon/service"
@@ -14,7 +15,6 @@ import (
 	"coffer/internal/ask"
 	"coffer/internal/errhint"
 	"coffer/keyring"
-	"coffer/keyring/getkey"
 	"coffer/machine"
 	"coffer/machine/setup"
 	"coffer/seal"

@@ -8,11 +8,11 @@ import (
 	"slices"
 	"strings"
 
+	"coffer/app/getkey"
 	"coffer/app/op"
 	"coffer/backup/report"
 	"coffer/internal/action"
 	"coffer/internal/ask"
-	"coffer/keyring/getkey"
 	"coffer/machine"
 )
 

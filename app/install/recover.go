@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"coffer/app/gateway"
+	"coffer/app/getkey"
 	"coffer/app/keys"
 	"coffer/app/op"
 	"coffer/app/targets"
@@ -20,7 +21,6 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/keyring"
-	"coffer/keyring/getkey"
 	"coffer/machine"
 	"coffer/machine/checkup"
 	"coffer/machine/recovery"

@@ -10,6 +10,7 @@ import (
 	"runtime"
 	"slices"
 
+	"coffer/app/getkey"
 	"coffer/app/keys"
 	"coffer/app/op"
 	"coffer/app/sources"
@@ -24,7 +25,6 @@ import (
 	"coffer/internal/human"
 	"coffer/internal/problem"
 	"coffer/keyring"
-	"coffer/keyring/getkey"
 	"coffer/machine"
 	"coffer/machine/apps"
 	"coffer/machine/checkup"

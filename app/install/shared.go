@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"coffer/app/getkey"
 	"coffer/app/op"
 	"coffer/app/targets"
 	"coffer/internal/action"
@@ -14,7 +15,6 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/errhint"
 	"coffer/keyring"
-	"coffer/keyring/getkey"
 	"coffer/machine/setup"
 	"coffer/seal"
 	"coffer/upstream"

@@ -6,13 +6,13 @@ import (
 	"errors"
 	"os"
 
+	"coffer/app/getkey"
 	"coffer/app/op"
 	"coffer/app/targets"
 	"coffer/daemon/service"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/ask"
-	"coffer/keyring/getkey"
 	"coffer/machine"
 )
 

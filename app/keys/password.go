@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"coffer/app/getkey"
 	"coffer/app/op"
 	"coffer/internal/action"
 	"coffer/internal/advice"
@@ -15,7 +16,6 @@ import (
 	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/keyring"
-	"coffer/keyring/getkey"
 	"coffer/machine"
 	"coffer/machine/checkup"
 	"coffer/machine/setup"

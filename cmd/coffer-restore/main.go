@@ -21,6 +21,7 @@ import (
 
 	"golang.org/x/term"
 
+	"coffer/app/getkey"
 	"coffer/backup/choose"
 	"coffer/backup/osfs"
 	"coffer/backup/policy"
@@ -33,7 +34,6 @@ import (
 	"coffer/internal/secret"
 	"coffer/internal/subpath"
 	"coffer/keyring"
-	"coffer/keyring/getkey"
 	"coffer/seal"
 	"coffer/upstream"
 	"coffer/upstream/folder"
