@@ -26,9 +26,9 @@ type Baseline struct {
 
 	snapshot   string // ID; empty: the next backup scans everything
 	store      weak.Pointer[store.Store]
-	packLosses int           // [store.Store.LossCount] before the scan
-	filter     scan.Options  // the rules that chose the files
-	problems   report.Report // what is wrong with the files
+	packLosses int            // [store.Store.LossCount] before the scan
+	filter     scan.Selection // the rules that chose the files
+	problems   report.Report  // what is wrong with the files
 	coverage   scan.Coverage
 }
 
@@ -74,9 +74,9 @@ func (r *run) touchedPaths() []string {
 	return paths
 }
 
-// filterRules returns [Input.filterOptions] without the open source, which differs in each backup and holds its listing.
-func (o *Input) filterRules() scan.Options {
-	rules := o.filterOptions()
+// filterRules returns the selection without the open source, which differs in each backup and holds its listing.
+func (o *Input) filterRules() scan.Selection {
+	rules := o.Selection
 	rules.Files = nil
 	return rules
 }

@@ -108,7 +108,7 @@ func TestBackupWithoutRoomIsIncomplete(t *testing.T) {
 	f := backuptest.NewFixture(t)
 	f.Write("letter", []byte("dear"))
 	f.Write("video", make([]byte, 2000))
-	o := backup.BackupOptions{Source: "src", Path: f.Src, SkipUnchanged: true, LimitSpace: true, FreeSpace: 10_000}
+	o := backup.BackupOptions{Source: "src", Path: f.Src, SkipUnchanged: true, FreeSpace: new(int64(10_000))}
 	for range 2 {
 		s, rep, err := f.Repo.Backup(t.Context(), o)
 		if !errors.Is(err, backup.ErrOmitted) || len(rep.Failed) != 1 {

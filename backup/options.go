@@ -17,61 +17,32 @@ import (
 	"coffer/backup/internal/scan"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
-	"coffer/backup/tree"
 	"coffer/internal/ignore"
 	"coffer/internal/subpath"
 )
 
 // BackupOptions configures a backup. Source and Path are required.
 type BackupOptions struct {
-	Input
-	Output
-	Request
+	Input         // what to read
+	Output        // what depends on the target
+	scan.Observer // whom to tell
+	Request       // what is special about this one backup
 }
 
-// Input says what a backup reads.
+// Input says what a backup reads. A relative Path is made absolute.
 type Input struct {
+	scan.Selection
+
 	Source  string   // name of the source; snapshots are compared with earlier ones of the same source
-	Path    string   // a directory or a file; a relative path is made absolute
 	Host    string   // empty: this host's name
 	Sources []string // names of all sources of the machine that are on a disk; stored in the snapshot
-
-	Files       tree.SourceDir // read these files instead of the file system; then Path is only their name
-	ObjectStore bool           // Files is a bucket; see [scan.Options]
-
-	// ReadFrom is the absolute path of a file system snapshot of the directory Path. If it is set, the files are read
-	// there, but are matched, reported and stored as if they were at Path.
-	ReadFrom string
-
-	Exclude       []string    // gitignore patterns, relative to Path
-	AlwaysExclude []string    // like Exclude, for coffer's own folders; Exclude cannot include these files again
-	ExcludeCaches bool        // exclude the content of directories with a CACHEDIR.TAG, except this file
-	ExcludeLarger int64       // exclude files with more bytes; 0: none
-	OneFileSystem bool        // exclude other file systems
-	Targets       []string    // exclude the files of the targets with these IDs
-	Shares        scan.Shares // if not nil, exclude the network shares that it finds below Path
-
-	// AllowUnmounted backs up a source even if it has become empty or is no longer mounted. It also drops the files
-	// of unmounted disks instead of carrying them over.
-	AllowUnmounted bool
 
 	// RereadDir is where the source remembers which unchanged files to read again next; see package reread. If it is empty,
 	// only [Request.RereadAll] reads files again.
 	RereadDir string
 
-	Survey
-}
-
-// Survey lets the caller learn about the source from the backup's scan, instead of walking it again. Each function may be nil.
-type Survey struct {
-	// OnSymlink is called for each symlink that the scan visits, possibly concurrently and repeatedly.
-	OnSymlink func(path, target string)
-
-	// OnDirectory is called in the same way for each directory, with its sorted names, including excluded ones.
-	OnDirectory func(path string, names []string)
-
-	// Omitted is called after a scan. It returns the paths that only lead to files which the user expects in the backup,
-	// relative to Path and with a leading slash. They become exceptions of the snapshot.
+	// Omitted, if not nil, is called after a scan. It returns the paths that only lead to files which the user expects in the
+	// backup, relative to Path and with a leading slash. They become exceptions of the snapshot.
 	Omitted func(*report.Report) []string
 }
 
@@ -83,12 +54,11 @@ type Output struct {
 	// ransomware, and shares the list of disks with the other targets.
 	Detector *change.DetectorConfig
 
-	// LimitSpace makes the backup omit the new and changed files that do not fit into FreeSpace bytes; see [ErrOmitted].
-	LimitSpace bool
-	FreeSpace  int64
+	// FreeSpace, if not nil, makes the backup omit the new and changed files that do not fit into so many bytes; see [ErrOmitted].
+	FreeSpace *int64
 }
 
-// Request holds what the caller wants of one backup, what it knows about changes, and how it follows and stops the work.
+// Request holds what the caller wants of one backup, what it knows about changes, and how it stops the work.
 type Request struct {
 	Tags          []string
 	Time          time.Time // zero: now
@@ -104,7 +74,7 @@ type Request struct {
 	// Changed, if not nil, returns the absolute paths that changed since the last call. A long backup reads them first.
 	Changed func() []string
 
-	// CountChanges, if not nil, returns how many of [Input.Files] have been written or deleted since they were listed. It is
+	// CountChanges, if not nil, returns how many of the Files have been written or deleted since they were listed. It is
 	// called after a scan that has found a difference, and the snapshot records the result.
 	CountChanges func(context.Context) (int64, error)
 
@@ -121,8 +91,6 @@ type Request struct {
 	// StopTimeout, if not 0, makes the cancellation of the context act like Stop, which must be nil. The backup is aborted
 	// only if its checkpoint takes longer than this.
 	StopTimeout time.Duration
-
-	Progress func(report.Progress) // called several times a second, but never concurrently
 }
 
 // setDefaults checks the options and sets the defaults.
@@ -137,6 +105,7 @@ func (o *Input) setDefaults() error {
 			return err
 		}
 		o.Path = filepath.ToSlash(path)
+		o.ReadFrom = filepath.ToSlash(o.ReadFrom)
 	}
 
 	if o.Host == "" {
@@ -172,24 +141,6 @@ func (o *BackupOptions) snapshot() *snapshot.Snapshot {
 func (o *Input) lockKey() string {
 	h := sha256.Sum256([]byte(o.Source + "\x00" + o.Path))
 	return hex.EncodeToString(h[:16])
-}
-
-// filterOptions returns the options that decide which files are backed up.
-func (o *Input) filterOptions() scan.Options {
-	return scan.Options{
-		Path:           o.Path,
-		ReadFrom:       filepath.ToSlash(o.ReadFrom),
-		Files:          o.Files,
-		ObjectStore:    o.ObjectStore,
-		Targets:        o.Targets,
-		Exclude:        o.Exclude,
-		AlwaysExclude:  o.AlwaysExclude,
-		ExcludeCaches:  o.ExcludeCaches,
-		ExcludeLarger:  o.ExcludeLarger,
-		OneFileSystem:  o.OneFileSystem,
-		AllowUnmounted: o.AllowUnmounted,
-		Shares:         o.Shares,
-	}
 }
 
 // comparison returns the options that [change.Compare] needs to distinguish excluded files from deleted ones.

@@ -18,7 +18,7 @@ func (r *Repo) PreviewBackup(ctx context.Context, o Input) (report.Preview, erro
 		return report.Preview{}, fmt.Errorf("finding the last backup of %s: %w", o.Source, err)
 	}
 
-	filter := o.filterOptions()
+	filter := scan.Options{Selection: o.Selection}
 	for _, s := range r.Own(all) {
 		if s.IsOf(o.Source, o.Path) && s.CheckWritable() == nil {
 			filter.Parent = &s.Root
@@ -34,7 +34,7 @@ func FindExcluded(ctx context.Context, o Input) (l report.Excluded, err error) {
 		return l, fmt.Errorf("finding excluded files: %w", err)
 	}
 
-	l, err = scan.FindExcluded(ctx, o.filterOptions())
+	l, err = scan.FindExcluded(ctx, scan.Options{Selection: o.Selection})
 	if err != nil {
 		return l, fmt.Errorf("finding excluded files: %w", err)
 	}

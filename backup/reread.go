@@ -55,7 +55,7 @@ func shortestRounds(states map[string]reread.State) map[string]reread.Round {
 
 // SilentlyChanged returns the sorted paths of files whose content changed while their size and timestamps did not. It lists
 // only changes that a backup has saved within the given duration. dir is [Input.RereadDir]. On error,
-// Differed still returns the paths that could be read.
+// it still returns the paths that could be read.
 func SilentlyChanged(dir string, within time.Duration) ([]string, error) {
 	states, err := reread.States(dir)
 

@@ -18,7 +18,7 @@ import (
 )
 
 // ShrunkError means that a stream was rejected for being less than 10% of its previous size, or less than 99% for the
-// first stream on a new machine. [Input.AllowUnmounted] disables this check.
+// first stream on a new machine. The option AllowUnmounted disables this check.
 type ShrunkError struct {
 	Last *snapshot.Snapshot
 	Size int64

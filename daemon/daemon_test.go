@@ -167,7 +167,7 @@ func (r *realRepo) Backup(ctx context.Context, f config.Folder, o machine.Backup
 	if err != nil {
 		return nil, report.Report{}, err
 	}
-	return repo.Backup(ctx, backup.BackupOptions{Input: o.Input, Request: o.Request})
+	return repo.Backup(ctx, backup.BackupOptions{Input: o.Input, Request: o.Request, Progress: o.Progress})
 }
 
 // fixture is a service with fakes around it. The target "home" is always there. The target "usb" is a disk.

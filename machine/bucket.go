@@ -51,7 +51,7 @@ func CheckBucketName(name string) error {
 	return fmt.Errorf("%q is not a valid bucket name: %s", name, rule)
 }
 
-// readBucket is [Machine.readSource] for a bucket.
+// readBucket backs up f, which is a bucket of the S3 gateway.
 func (m *Machine) readBucket(
 	ctx context.Context, repo *backup.Repo, f config.Folder, o backup.BackupOptions,
 ) (*snapshot.Snapshot, report.Report, error) {

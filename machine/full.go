@@ -7,58 +7,50 @@ import (
 
 	"go.uber.org/zap"
 
-	"coffer/backup"
 	"coffer/backup/maintenance"
 	"coffer/backup/report"
 	"coffer/internal/config"
 	"coffer/internal/human"
+	"coffer/upstream"
 )
 
 // freeSpaceSlack is how much space a full target may have beyond what a failed backup could write, since that fails as soon
 // as one pack does not fit. This bound also holds for quotas, which the reported free space ignores.
 const freeSpaceSlack = 32 << 20
 
-// roomMaker decides how a backup continues when the target is full. It tries once more after applying the retention policy, and
-// then omits files.
-type roomMaker struct {
-	target   *Target
-	canOmit  bool  // the source consists of files
-	omitting bool  // the next attempt saves only what fits
-	failures int   // attempts that did not fit
-	uploaded int64 // by the last of them
+// makeRoomAndRetry continues a backup whose first attempt has failed with err because the target is full. It tries once more if the
+// retention policy frees space, and then omits files.
+func (b *backupRun) makeRoomAndRetry(ctx context.Context, err error) error {
+	if b.makeRoom(ctx) {
+		if err = b.save(ctx); !errors.Is(err, upstream.ErrFull) {
+			return err
+		}
+		b.makeRoom(ctx) // removes what this attempt has written
+	}
+
+	if len(b.folder.Command) > 0 {
+		return err // its output cannot be saved in part
+	}
+	return b.saveWhatFits(ctx)
 }
 
-// makeRoom frees space after an attempt that failed when it had uploaded so many bytes. It reports whether another attempt can
-// do better.
-func (rm *roomMaker) makeRoom(ctx context.Context, uploaded int64) (again bool) {
-	if rm.omitting {
-		return false
-	}
-	rm.failures++
-	rm.uploaded = uploaded
-
-	freed, err := reclaim(ctx, rm.target)
+// makeRoom frees space, and reports whether that has gained more than what the last attempt has written.
+func (b *backupRun) makeRoom(ctx context.Context) (gained bool) {
+	freed, err := reclaim(ctx, b.target)
 	if err != nil {
-		rm.target.Machine.Log.Warn("could not free space", zap.String("target", rm.target.Name), zap.Error(err))
+		b.target.Machine.Log.Warn("could not free space", zap.String("target", b.target.Name), zap.Error(err))
 	}
-
-	// The prune also removes what the failed attempt has written, which is no gain.
-	rm.omitting = rm.failures > 1 || freed <= uploaded
-	return !rm.omitting || rm.canOmit
+	return freed > b.report.Uploaded
 }
 
-// limit restricts the next attempt to the free space, if it has to omit files.
-func (rm *roomMaker) limit(ctx context.Context, o *backup.Output) error {
-	if !rm.omitting {
-		return nil
-	}
-	free, err := rm.target.backend.Free(ctx)
+// saveWhatFits is like [backupRun.save], but omits the files for which there is no space.
+func (b *backupRun) saveWhatFits(ctx context.Context) error {
+	free, err := b.target.backend.Free(ctx)
 	if err != nil {
 		return fmt.Errorf("checking free space: %w", err)
 	}
-	o.LimitSpace = true
-	o.FreeSpace = min(free, rm.uploaded+freeSpaceSlack)
-	return nil
+	b.options.FreeSpace = new(min(free, b.report.Uploaded+freeSpaceSlack))
+	return b.save(ctx)
 }
 
 // reclaim applies the retention policy and prunes without the usual waiting period. It does nothing while a ransomware

@@ -75,18 +75,10 @@ func (m *Machine) targetIDs() (ids []string) {
 	return ids
 }
 
-// readSource makes one attempt to back up f, which is the output of a command, a bucket of the S3 gateway or a folder on a
-// disk. If the target is full, it returns [upstream.ErrFull] and deletes nothing.
-func (m *Machine) readSource(
+// readFolder backs up f, which is a folder or a file on a disk.
+func (m *Machine) readFolder(
 	ctx context.Context, repo *backup.Repo, f config.Folder, o backup.BackupOptions,
 ) (*snapshot.Snapshot, report.Report, error) {
-	switch {
-	case len(f.Command) > 0:
-		return m.readCommand(ctx, repo, f, o)
-	case f.Bucket != "":
-		return m.readBucket(ctx, repo, f, o)
-	}
-
 	if err := m.Settings.CheckNotOwnDir(f.Path); err != nil {
 		return nil, report.Report{}, err
 	}
@@ -94,11 +86,9 @@ func (m *Machine) readSource(
 	apps.IncludeUndumped(ctx, m.Settings, repo, f.Path, &o.Input)
 
 	omissions, landmarks := m.searchOmissions(f), m.searchLandmarks(f)
-	o.Survey = backup.Survey{
-		OnSymlink:   omissions.recordSymlink,
-		OnDirectory: landmarks.visit,
-		Omitted:     func(r *report.Report) []string { return omissions.record(r.InCloud) },
-	}
+	o.OnSymlink = omissions.recordSymlink
+	o.OnDirectory = landmarks.visit
+	o.Omitted = func(r *report.Report) []string { return omissions.record(r.InCloud) }
 	s, r, err := repo.Backup(ctx, o)
 	landmarks.record()
 
@@ -119,7 +109,7 @@ func adviseIfVaultServer(f config.Folder, err error) error {
 	return err
 }
 
-// readCommand is [Machine.readSource] for the output of a command.
+// readCommand backs up the output of f's command.
 func (m *Machine) readCommand(
 	ctx context.Context, repo *backup.Repo, f config.Folder, o backup.BackupOptions,
 ) (s *snapshot.Snapshot, r report.Report, err error) {

@@ -438,7 +438,7 @@ func TestComparisonNeedsNoRequest(t *testing.T) {
 func TestDeletionOnFullTarget(t *testing.T) {
 	m, complete := newMachineWithFiles(t)
 	m.write("files/video", m.highEntropyBytes(1<<20))
-	m.edit = func(o *backup.BackupOptions) { o.LimitSpace, o.FreeSpace = true, 1<<20 }
+	m.edit = func(o *backup.BackupOptions) { o.FreeSpace = new(int64(1 << 20)) }
 	notices := 0
 	backUp := func() {
 		_, r, err := m.try(m.repos[0])

@@ -31,7 +31,7 @@ func (r *run) openFSSnapshot(top *dirNode) error {
 }
 
 // useLiveMountFlag records in the root entry whether the original source directory is a mount point. This matters only
-// when reading from a file system snapshot ([Options.ReadFrom]). The snapshot may be mounted differently, which could
+// when reading from a file system snapshot ([Selection.ReadFrom]). The snapshot may be mounted differently, which could
 // be mistaken for an unmounted disk.
 func (r *run) useLiveMountFlag(top *tree.Entry) error {
 	if r.options.ReadFrom == "" {

@@ -28,43 +28,62 @@ import (
 	"coffer/backup/tree"
 )
 
-// Options describe a scan.
-type Options struct {
-	Path           string         // absolute, with slashes
-	ReadFrom       string         // read this file system snapshot of the directory Path instead; "": none
-	Files          tree.SourceDir // read this source instead of the file system; the caller closes it. Path is its name
-	Exclude        []string       // gitignore patterns, relative to Path
-	AlwaysExclude  []string       // more patterns, which Exclude cannot overrule
-	ExcludeCaches  bool           // exclude directories with a valid CACHEDIR.TAG, except the tag
-	ExcludeLarger  int64          // bytes; 0: none
-	ExcludeDir     string         // a folder that is never scanned, because it contains the cache
-	Targets        []string       // ids of targets, which are never scanned
-	OneFileSystem  bool
-	AllowUnmounted bool // if a disk is not mounted any more, save its mount point as it is now
-
-	// Mounts lists where disks belong, as in [Coverage.Mounts]. The files of one that is not mounted are carried over.
-	Mounts []string
+// Selection says which files a scan reads.
+type Selection struct {
+	Path  string         // a directory or a file; absolute, with slashes
+	Files tree.SourceDir // read this source instead of the file system; the caller closes it. Path is its name
 
 	// ObjectStore means that Files is slow to open and may have huge directories; see ahead.go and paged.go. A partial scan
 	// does not list its directories, so Stat must work without Names.
 	ObjectStore bool
 
+	// ReadFrom is the absolute path of a file system snapshot of the directory Path. If it is set, the files are read
+	// there, but are matched, reported and stored as if they were at Path.
+	ReadFrom string
+
+	Exclude       []string // gitignore patterns, relative to Path
+	AlwaysExclude []string // like Exclude, for coffer's own folders; Exclude cannot include these files again
+	ExcludeCaches bool     // exclude the content of directories with a valid CACHEDIR.TAG, except this file
+	ExcludeLarger int64    // exclude files with more bytes; 0: none
+	OneFileSystem bool     // exclude other file systems
+	Targets       []string // exclude the files of the targets with these IDs
+	Shares        Shares   // if not nil, exclude the network shares that it finds below Path
+
+	// AllowUnmounted accepts a source that has become empty or is no longer mounted. It also drops the files of unmounted
+	// disks instead of carrying them over.
+	AllowUnmounted bool
+}
+
+// Observer lets the caller follow a scan, and learn about the source without walking it again. Each function may be nil.
+type Observer struct {
+	Progress func(report.Progress) // called several times a second, but never concurrently
+
+	// OnSymlink is called for each symlink that the scan visits, possibly concurrently and repeatedly.
+	OnSymlink func(path, target string)
+
+	// OnDirectory is called in the same way for each directory, with its sorted names, including excluded ones.
+	OnDirectory func(path string, names []string)
+}
+
+// Options describe a scan.
+type Options struct {
+	Selection
+	Observer
+
+	ExcludeDir string // a folder that is never scanned, because it contains the cache
+
+	// Mounts lists where disks belong, as in [Coverage.Mounts]. The files of one that is not mounted are carried over.
+	Mounts []string
+
 	Reread *reread.Plan // chooses unchanged files that are read again; nil: none
-
-	Budget *Budget // files that it refuses are treated like unreadable ones; may be nil
-
-	Shares Shares // finds the shares below Path, which the scan excludes; nil: none
-
-	OnSymlink   func(path, target string)         // called for each symlink that the scan visits; may be nil
-	OnDirectory func(path string, names []string) // likewise for each directory, with its sorted names
+	Budget *Budget      // files that it refuses are treated like unreadable ones; may be nil
 
 	// Touched limits the scan to these absolute paths and everything below them. The rest is as in Parent. A path that
 	// ends in "/." stands for a directory without its entries. Nil: scan everything.
 	Touched []string
 
-	Parent   *tree.Entry // root of the previous snapshot, or nil
-	Log      *zap.Logger // required
-	Progress func(report.Progress)
+	Parent *tree.Entry // root of the previous snapshot, or nil
+	Log    *zap.Logger // required
 
 	// Checkpoint publishes an incomplete Result. Run calls it regularly, and before Stop ends the run.
 	// The run continues after an error. Nil: no checkpoints.
