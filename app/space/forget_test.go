@@ -110,7 +110,10 @@ func TestUndeleteWithoutData(t *testing.T) {
 		p.Check(os.Remove(name))
 	}
 
-	p.WantOutput("but some or all of its data is gone", cli.ExitDamaged, "forget", "--undo", ids[0])
+	got := p.Coffer(cli.ExitDamaged, "forget", "--undo", ids[0])
+	if !strings.Contains(got, "but some or all of its data is gone") || !strings.Contains(got, "To see what is missing") {
+		t.Errorf("the damage or its remedy is not reported:\n%s", got)
+	}
 	p.WantOutput("2 backups are listed again, but some or all of their data is gone", cli.ExitDamaged, "forget", "--undo", ids[1], ids[2])
 	p.WantOutput(`Backups on "target" are damaged`, cli.ExitFailed, "status")
 

@@ -92,6 +92,25 @@ func TestFullDiskSavesWhatFits(t *testing.T) {
 	p.Coffer(cli.ExitOK, "check")
 }
 
+// A failed "after" command may leave a server stopped, so the report of omitted files must not hide it.
+func TestFullDiskReportsFailedAfterHook(t *testing.T) {
+	p, fill := clitest.WithOldVideo(t)
+	fill("6M")
+	p.Write("videos/new", string(clitest.NoiseOf(2, 3*clitest.VideoSize)))
+
+	m := p.Open()
+	f := m.Settings.Folders[0]
+	f.After = "false"
+	full, err := m.Target("Full")
+	p.Check(err)
+	_, _, err = full.Backup(t.Context(), f, m.BackupOptions(f))
+	for _, want := range []string{"the latest backup is missing ~/videos/new", "the command after the backup failed"} {
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}
+
 func TestServiceOnFullDiskShowsEarlierBackups(t *testing.T) {
 	p, fill := clitest.WithOldVideo(t)
 	complete := p.BackupIDs("Full")[0]
