@@ -39,9 +39,12 @@ cross cross-windows: export CGO_ENABLED = 0
 # Only compile errors matter here, and the compiler is much faster without optimization.
 UNOPTIMIZED := GOFLAGS="$(GOFLAGS) '-gcflags=all=-N -l -dwarf=false'"
 
+# "make check" lints the files that Linux builds, and type-checks all code and tests for Windows. That leaves these packages.
+WITH_OTHER_FILES = $(shell go list -f '{{if .IgnoredGoFiles}}{{.Dir}}{{end}}' ./...)
+
 .PHONY: cross-windows
-cross-windows: $(TOOLS)/golangci-lint ## type-check and lint all code and tests for Windows
-	GOOS=windows GOGC=400 $(UNOPTIMIZED) $(CROSS_LINT)
+cross-windows: $(TOOLS)/golangci-lint ## lint the code for Windows
+	@GOOS=windows GOGC=400 $(UNOPTIMIZED) $(CROSS_LINT) --tests=false $(WITH_OTHER_FILES)
 
 .PHONY: cross
 cross: cross-windows ## also build for the other systems, and lint for macOS and WebAssembly
