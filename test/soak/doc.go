@@ -4,7 +4,8 @@
 // A soak has several runs on the same data, between which the targets' files are dated back, so that the service's prunes
 // have something to delete. A run alternates between two phases:
 //
-//   - Under stress, several users run random commands at once, while processes are killed and the disk is filled or unplugged.
+//   - Under stress, several users run random commands at once, and lifecycle rules expire objects. Meanwhile, processes are
+//     killed, the disk is filled or unplugged, and the gateway's cache is damaged or lost along with its index.
 //   - In an audit, the faults end, and the status has to turn good by itself. A new machine then recovers by password, restores
 //     every snapshot from each target, and takes the gateway over to read every object.
 //

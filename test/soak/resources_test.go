@@ -24,8 +24,8 @@ var gauges = []struct {
 	{"process_open_fds", 10},
 }
 
-// scrape returns the server's current values of the gauges.
-func (v *server) scrape() (values []float64, err error) {
+// scrape returns the server's current values of the given metrics.
+func (v *server) scrape(names ...string) (values []float64, err error) {
 	response, err := (&http.Client{Timeout: 10 * time.Second}).Get("http://" + v.metrics + "/metrics")
 	if err != nil {
 		return nil, err
@@ -36,10 +36,10 @@ func (v *server) scrape() (values []float64, err error) {
 		return nil, err
 	}
 
-	for _, g := range gauges {
-		line := regexp.MustCompile(`(?m)^` + g.name + ` (\S+)$`).FindSubmatch(text)
+	for _, name := range names {
+		line := regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(name) + ` (\S+)$`).FindSubmatch(text)
 		if line == nil {
-			return nil, fmt.Errorf("%s has no metric %s", v.name, g.name)
+			return nil, fmt.Errorf("%s has no metric %s", v.name, name)
 		}
 		value, err := strconv.ParseFloat(string(line[1]), 64)
 		if err != nil {
@@ -60,9 +60,13 @@ const restTime = 5 * time.Minute
 
 // watch samples the server's gauges. The function that it returns stops that, and fails the test if one has kept growing.
 func (s *system) watch(v *server) (judge func()) {
+	var names []string
+	for _, g := range gauges {
+		names = append(names, g.name)
+	}
 	samples := make([][]float64, len(gauges))
 	sample := func() {
-		values, _ := v.scrape() // a busy server may miss a sample, and judge counts them
+		values, _ := v.scrape(names...) // a busy server may miss a sample, and judge counts them
 		for i, value := range values {
 			samples[i] = append(samples[i], value)
 		}

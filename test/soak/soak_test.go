@@ -49,6 +49,7 @@ func TestSoak(t *testing.T) {
 		}
 		s.run(random, spared)
 		t.Logf("run %d has ended", run+1)
+		s.countCacheHits()
 
 		s.service.Stop()
 		if run == 0 {
@@ -158,7 +159,7 @@ func (s *system) serviceWork() map[string]int {
 func (s *system) requireWork() {
 	maps.Copy(s.counts, s.serviceWork())
 
-	required := []string{"S3 writes acknowledged", "S3 reads verified"}
+	required := []string{"S3 writes acknowledged", "S3 reads verified", "S3 reads from the cache", "cached files damaged", "objects expired"}
 	for name := range commands {
 		required = append(required, "succeeded: "+name)
 	}

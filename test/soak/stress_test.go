@@ -1,11 +1,9 @@
 package soak
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"maps"
 	"math/rand/v2"
@@ -15,8 +13,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/minio/minio-go/v7"
 
 	"coffer/internal/sleep"
 	"coffer/test/testfiles"
@@ -61,6 +57,7 @@ func (s *system) stress(random *rand.Rand, length time.Duration, faults []fault)
 		})
 	}
 	repeat(newUser(0), time.Second, (*user).changeFile)
+	repeat(newUser(0), 10*time.Second, func(u *user) { u.expireObjects(ctx) })
 	for id := range 3 {
 		repeat(newUser(id), time.Second, (*user).useObject)
 		repeat(newUser(id), 5*time.Second, (*user).runCommand)
@@ -86,53 +83,6 @@ func (u *user) changeFile() {
 		u.t.Error(err)
 	}
 	u.count("files changed", 1)
-}
-
-// writeObject replaces or deletes an object through the gateway, and reports whether that was acknowledged.
-func (s *system) writeObject(key string, c content) bool {
-	acknowledge := s.objects.begin(key, c)
-	var err error
-	if c == absent {
-		err = s.client.RemoveObject(s.t.Context(), bucket, key, minio.RemoveObjectOptions{})
-	} else {
-		data := c.bytes()
-		_, err = s.client.PutObject(s.t.Context(), bucket, key, bytes.NewReader(data), int64(len(data)), minio.PutObjectOptions{PartSize: 5 << 20})
-	}
-	if err != nil {
-		s.events.Printf("writing %s: %v", key, err)
-		return false
-	}
-	acknowledge()
-	s.count("S3 writes acknowledged", 1)
-	return true
-}
-
-// checkObject reads an object. The gateway may fail, but must not give a wrong answer.
-func (s *system) checkObject(key string) {
-	started := time.Now()
-	var data []byte
-	body, _, _, err := minio.Core{Client: s.client}.GetObject(s.t.Context(), bucket, key, minio.GetObjectOptions{})
-	if err == nil {
-		defer body.Close()
-		data, err = io.ReadAll(body)
-	}
-	if err != nil && minio.ToErrorResponse(err).Code != minio.NoSuchKey {
-		return
-	}
-
-	if !s.objects.allows(key, data, period{started, time.Now()}) {
-		s.t.Errorf("the gateway has returned %d wrong bytes for %s", len(data), key)
-	}
-	s.count("S3 reads verified", 1)
-}
-
-func (u *user) useObject() {
-	key := fmt.Sprintf("client-%d/%d.txt", u.id, u.IntN(25))
-	if u.IntN(3) == 0 {
-		u.checkObject(key)
-	} else {
-		u.writeObject(key, u.content())
-	}
 }
 
 // commands are what a user does. Each reports whether it has succeeded, which all have to do at some point.
@@ -311,10 +261,12 @@ func (s *system) faults(spared ...*server) []fault {
 		{"unplugged the disk", "disk", 40 * time.Second, s.disk.Unplug, s.disk.PlugIn},
 		{"filled the disk", "disk", time.Minute, func() { s.fill(filler) }, func() { testfiles.Must(s.t, os.RemoveAll(filler)) }},
 		{"killed MinIO", "minio", 20 * time.Second, func() { s.minio.Process.Kill() }, s.minio.Restart},
+		{"damaged the cache", "cache", time.Second, s.damageCache, func() {}},
 	}
 	if !slices.Contains(spared, s.service) {
 		kill := fault{"killed the service", "service", 5 * time.Second, func() { s.kill(s.service) }, s.startService}
-		all = append(all, kill, kill)
+		lose := fault{"lost the gateway's disk", "service", 5 * time.Second, s.loseGatewayDisk, s.startService}
+		all = append(all, kill, kill, lose)
 	}
 	for _, v := range s.vaults {
 		if !slices.Contains(spared, v) {

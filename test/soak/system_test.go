@@ -19,6 +19,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
+	"coffer/internal/config"
 	"coffer/test/testfiles"
 	"coffer/test/testminio"
 	"coffer/test/testuser"
@@ -164,6 +165,7 @@ func (s *system) openGateway() {
 	m := s.laptop
 	s.gateway = testuser.FreeAddress(s.t)
 	m.Must("coffer", "s3", "on", "--listen", s.gateway)
+	testfiles.Must(s.t, config.Edit(m.Path("coffer.toml"), func(c *config.Settings) { c.S3.CacheSize = new(config.Size(cacheSize)) }))
 	m.Must("coffer", "s3", "add", bucket)
 	s.secretKey = m.Sh(`eval "$(coffer s3 env --key ` + bucket + `)"; printf %s "$AWS_SECRET_ACCESS_KEY"`)
 
