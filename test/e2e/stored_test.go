@@ -22,7 +22,7 @@ import (
 )
 
 // storedReleases has a folder for each release; see its README.md. These folders never change. So the fields of
-// [archiveInfo], the scripts that list files, and the lines of [listVersions] must stay as they are.
+// [archiveInfo], the scripts that list files, and the lines that [archive.expectBucket] compares must stay as they are.
 const storedReleases = "../../testdata/releases"
 
 // The files and folders in the archives of a stored release
@@ -340,7 +340,7 @@ func (a *archive) continueOn(m *machine) {
 
 	service, client := m.serveS3("today")
 	must(a.T, putObject(a.T, client, "today", "key", "a new object"))
-	a.expect("objects", listVersions(a.T, client))
+	a.expectBucket(client)
 	m.Must("coffer", "check")
 	service.Stop()
 

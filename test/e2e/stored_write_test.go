@@ -15,8 +15,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/lifecycle"
+	"github.com/minio/minio-go/v7/pkg/tags"
 
 	"coffer/test/need"
 	"coffer/test/testminio"
@@ -210,8 +213,55 @@ func (a *archive) writeObjects() {
 	source := minio.CopySrcOptions{Bucket: "objects", Object: "parts"}
 	_, err = client.CopyObject(ctx, minio.CopyDestOptions{Bucket: "objects", Object: "copy"}, source)
 	must(t, err)
+
+	// A change of tags gives a large object an attribute file.
+	must(t, putObject(t, client, "objects", "retagged", random(1<<20+1)))
+	labels, err := tags.NewTags(map[string]string{"a": "b", "c": "d"}, true)
+	must(t, err)
+	must(t, client.PutObjectTagging(ctx, "objects", "retagged", labels, minio.PutObjectTaggingOptions{}))
+
+	a.Must("coffer", "s3", "add", "objects", "--object-lock", "--public-reads", "--no-backup")
+	a.writeProtection(client)
+	a.writeAccess(client)
+	a.Write("expected/bucket", describeProtection(a, client)+describeAccess(a, client))
 	a.Write("expected/objects", listVersions(t, client))
 	service.Stop()
+}
+
+// writeProtection adds a locked object, and a lifecycle rule that covers no object.
+func (a *archive) writeProtection(client *minio.Client) {
+	ctx := a.T.Context()
+	rule := lifecycle.Rule{
+		ID:         "old logs",
+		Status:     "Enabled",
+		RuleFilter: lifecycle.Filter{Prefix: "logs/"},
+		Expiration: lifecycle.Expiration{Days: 30},
+	}
+	must(a.T, client.SetBucketLifecycle(ctx, "objects", &lifecycle.Configuration{Rules: []lifecycle.Rule{rule}}))
+
+	lock := minio.PutObjectOptions{
+		Mode:            minio.Compliance,
+		RetainUntilDate: time.Now().AddDate(90, 0, 0),
+		LegalHold:       minio.LegalHoldEnabled,
+	}
+	_, err := client.PutObject(ctx, "objects", "locked", strings.NewReader("for ever"), 8, lock)
+	must(a.T, err)
+}
+
+// writeAccess publishes objects in both ways, and adds the keys of [accessKeyFiles].
+func (a *archive) writeAccess(client *minio.Client) {
+	ctx := a.T.Context()
+	public := minio.PutObjectOptions{UserMetadata: map[string]string{"x-amz-acl": "public-read"}}
+	_, err := client.PutObject(ctx, "objects", "published", strings.NewReader("for all"), 7, public)
+	must(a.T, err)
+	must(a.T, putObject(a.T, client, "objects", "site/logo", "a logo"))
+	must(a.T, client.SetBucketPolicy(ctx, "objects", `{"Version": "2012-10-17", "Statement": [
+		{"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::objects/site/*"}]}`))
+
+	a.Sh("coffer s3 key add reader --bucket objects --read-only; coffer s3 key add revoked")
+	a.Write(accessKeyFiles[0], a.Must("coffer", "s3", "env", "--json", "--key", "reader"))
+	a.Write(accessKeyFiles[1], a.Must("coffer", "s3", "env", "--json", "--key", "revoked"))
+	a.Must("coffer", "s3", "key", "remove", "revoked")
 }
 
 func (a *archive) writePhone(buckets *testminio.Server) {
