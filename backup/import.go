@@ -42,6 +42,14 @@ func (r *ImportReport) Add(other ImportReport) {
 	r.Failed = append(r.Failed, other.Failed...)
 }
 
+// addCopy counts a snapshot that was copied with the given statistics.
+func (r *ImportReport) addCopy(s *snapshot.Snapshot, stats report.Statistics) {
+	r.Snapshots = append(r.Snapshots, s)
+	r.Files += stats.Files
+	r.Bytes += stats.Bytes
+	r.Read += stats.Read
+}
+
 // foreign is a repository that snapshots are imported from. Its methods fail only if that repository cannot be read.
 type foreign interface {
 	// dir returns the entries of a directory, ascending by name.
@@ -97,6 +105,7 @@ type importer struct {
 	stats   report.Statistics // of the current snapshot
 	lost    []string          // likewise: the paths that could not be read
 
+	unsaved    byOrigin // earlier copies that lack data; their originals are imported again
 	dirs       map[string]knownDir
 	files      map[string]content
 	lostDirs   map[string]error
@@ -132,8 +141,8 @@ func (c content) justRead(n int64) content {
 }
 
 // importSnapshots copies the given snapshots from another repository, skipping those that the destination already
-// has. The snapshots must be sorted oldest first. An interrupted import keeps the finished batches, and the next
-// run picks up the rest.
+// has with all their data. The snapshots must be sorted oldest first. An interrupted import keeps the finished batches, and the
+// next run picks up the rest.
 func importSnapshots(
 	ctx context.Context, from foreign, source []*foreignSnapshot, to *snapshot.Manager, progress func(report.Progress),
 ) (ImportReport, error) {
@@ -158,6 +167,7 @@ func importInBatches(
 		from:       from,
 		progress:   progress,
 		started:    time.Now(),
+		unsaved:    make(byOrigin),
 		dirs:       make(map[string]knownDir),
 		files:      make(map[string]content),
 		sameChunks: from.hasChunksOf(to.Store),
@@ -175,16 +185,43 @@ type byOrigin map[string][]*snapshot.Snapshot
 
 func (known byOrigin) add(s *snapshot.Snapshot) { known[s.Origin] = append(known[s.Origin], s) }
 
-// copyOf returns the previously imported copy of f, or nil. Each copy records its original's ID, but an attacker could
+// copiesOf returns the previously imported copies of f. Each copy records its original's ID, but an attacker could
 // forge that, so the machine ID and timestamp must match too. Snapshots from other backup tools are matched by ID
 // alone.
-func (known byOrigin) copyOf(f *foreignSnapshot) *snapshot.Snapshot {
+func (known byOrigin) copiesOf(f *foreignSnapshot) (copies []*snapshot.Snapshot) {
 	for _, s := range known[f.Origin] {
 		if f.MachineID == "" || (s.MachineID == f.MachineID && s.Order().Equal(f.Order())) {
-			return s
+			copies = append(copies, s)
 		}
 	}
-	return nil
+	return copies
+}
+
+// copyOf returns a previously imported copy of f, or nil.
+func (known byOrigin) copyOf(f *foreignSnapshot) *snapshot.Snapshot {
+	return cmp.Or(known.copiesOf(f)...)
+}
+
+// savedCopies returns the earlier copies of the given snapshots that have all their data, and adds the others to im.unsaved.
+func (im *importer) savedCopies(ctx context.Context, source []*foreignSnapshot) (byOrigin, error) {
+	listed := make(byOrigin)
+	for _, s := range im.publisher.Snapshots {
+		listed.add(s)
+	}
+	var copies []*snapshot.Snapshot
+	for _, f := range source {
+		copies = append(copies, listed.copiesOf(f)...)
+	}
+
+	unsaved, err := im.publisher.Unsaved(ctx, copies)
+	if err != nil {
+		return nil, err
+	}
+	for _, s := range unsaved {
+		im.unsaved.add(s)
+		listed[s.Origin] = slices.DeleteFunc(listed[s.Origin], func(other *snapshot.Snapshot) bool { return other == s })
+	}
+	return listed, nil
 }
 
 // all imports every snapshot that has not been imported before.
@@ -194,9 +231,9 @@ func (im *importer) all(ctx context.Context, source []*foreignSnapshot, size int
 		return err
 	}
 
-	known := make(byOrigin)
-	for _, s := range im.publisher.Snapshots {
-		known.add(s)
+	known, err := im.savedCopies(ctx, source)
+	if err != nil {
+		return err
 	}
 	if err := im.seed(ctx, source, known); err != nil {
 		return err
@@ -229,7 +266,7 @@ func (im *importer) all(ctx context.Context, source []*foreignSnapshot, size int
 }
 
 // seed primes the importer's cache with content copied by earlier imports, so that it is not read again. It finds that
-// content in the last imported snapshot before each new one.
+// content in the last imported snapshot before each new one, and in the copies that lack other data.
 func (im *importer) seed(ctx context.Context, source []*foreignSnapshot, known byOrigin) error {
 	// For each host and path, newest has the last imported snapshot before the next new one.
 	newest := make(map[string]*foreignSnapshot)
@@ -238,6 +275,12 @@ func (im *importer) seed(ctx context.Context, source []*foreignSnapshot, known b
 		if known.copyOf(f) != nil {
 			newest[group] = f
 			continue
+		}
+
+		if unsaved := im.unsaved.copyOf(f); unsaved != nil {
+			if err := im.reconcile(ctx, &f.top, &unsaved.Root); err != nil {
+				return err
+			}
 		}
 
 		old := newest[group]
@@ -301,7 +344,7 @@ func (im *importer) reconcile(ctx context.Context, source *foreignEntry, dest *t
 		}
 	}
 
-	if complete && im.to.Store.Has(dest.Subtree, nil) {
+	if complete && im.to.Store.HasDir(ctx, dest.Subtree) {
 		im.dirs[source.key] = sum
 	}
 	return ctx.Err()
@@ -337,16 +380,28 @@ func (im *importer) batch(ctx context.Context, source []*foreignSnapshot) (int, 
 	}
 	im.result.Uploaded += im.intake.Uploaded()
 	im.shareUpload(copies)
+	return len(copies), im.publish(ctx, source, copies)
+}
+
+// publish publishes the copies of the first snapshots of source. If storing one has supplied all that an earlier copy lacked,
+// that copy stands for it.
+func (im *importer) publish(ctx context.Context, source []*foreignSnapshot, copies []*snapshot.Snapshot) error {
+	var fresh []*snapshot.Snapshot
+	for i, s := range copies {
+		earlier := im.unsaved.copyOf(source[i])
+		if earlier != nil && earlier.Root.Subtree == s.Root.Subtree && im.publisher.IsSaved(ctx, earlier) {
+			im.result.addCopy(earlier, s.Stats)
+		} else {
+			fresh = append(fresh, s)
+		}
+	}
 
 	before := len(im.publisher.Snapshots)
-	err = im.publisher.Publish(ctx, copies...)
+	err := im.publisher.Publish(ctx, fresh...)
 	for _, s := range im.publisher.Snapshots[before:] {
-		im.result.Snapshots = append(im.result.Snapshots, s)
-		im.result.Files += s.Stats.Files
-		im.result.Bytes += s.Stats.Bytes
-		im.result.Read += s.Stats.Read
+		im.result.addCopy(s, s.Stats)
 	}
-	return len(copies), err
+	return err
 }
 
 // store stores the files and directories of as many snapshots as make a batch, and returns their unpublished copies.

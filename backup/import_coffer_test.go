@@ -315,3 +315,63 @@ func (b *losesOnce) Head(ctx context.Context, name string) (upstream.Info, error
 	}
 	return b.Backend.Head(ctx, name)
 }
+
+// unconfirmable is a backend on which a run fails after it has written its snapshots.
+type unconfirmable struct{ upstream.Backend }
+
+func (unconfirmable) Head(context.Context, string) (upstream.Info, error) {
+	return upstream.Info{}, upstream.ErrUnavailable
+}
+
+// The data of a snapshot that was written but not confirmed may be gone, so the next run must not count it as copied.
+func TestResumedImportCompletesUnconfirmedCopies(t *testing.T) {
+	withEitherKey(t, func(t *testing.T, from, to *backuptest.Fixture) {
+		var all []*snapshot.Snapshot
+		for i := range 3 {
+			from.Write(fmt.Sprint(i), backuptest.Random(uint64(i), 900))
+			s, _ := from.Backup()
+			all = append(all, s)
+		}
+		_, err := importInto(to, from, all[0])
+		must(t, err)
+		confirmed := to.Objects()
+
+		to.Config.Backend = unconfirmable{to.Backend}
+		to.Reopen()
+		if _, err := importInto(to, from, all...); err == nil || to.Count(backuptest.SnapshotDir) != len(all) {
+			t.Fatalf("want unconfirmed copies, got %d: %v", to.Count(backuptest.SnapshotDir), err)
+		}
+		for name := range to.Objects() {
+			if strings.HasPrefix(name, backuptest.PackDir) && confirmed[name] == nil {
+				must(t, to.Backend.Delete(t.Context(), name))
+			}
+		}
+
+		to.Config.Backend = to.Backend
+		to.Reopen()
+		rep, err := importInto(to, from, all...)
+		if err != nil || rep.Existing != 1 || len(rep.Snapshots) != 2 || to.Count(backuptest.SnapshotDir) != len(all) {
+			t.Fatalf("%+v, with %d snapshots: %v", rep, to.Count(backuptest.SnapshotDir), err)
+		}
+		to.LoseCache()
+		restored, _ := to.Restore()
+		backuptest.WantSame(t, restored, from.Src)
+		if rep, err := importInto(to, from, all...); err != nil || rep.Existing != len(all) {
+			t.Errorf("again: %+v, %v", rep, err)
+		}
+	})
+}
+
+// An unreadable tombstone may list the data of any copy, so repeating the import must not turn the failure into a success.
+func TestImportStaysUnconfirmedBehindBadTombstone(t *testing.T) {
+	from := backuptest.NewFixture(t)
+	s, _ := from.Backup()
+	to := from.SecondTarget(seal.NewKey())
+	to.Put(store.TombstoneDir+strings.Repeat("ab", len(s.Name)), backuptest.Random(1, 200))
+
+	for run := range 2 {
+		if rep, err := importInto(to, from, s); !errors.Is(err, snapshot.ErrUnconfirmed) || rep.Existing > 0 {
+			t.Errorf("run %d: %+v, %v", run, rep, err)
+		}
+	}
+}

@@ -172,6 +172,38 @@ func (p *Publisher) IsSaved(ctx context.Context, s *Snapshot) bool {
 	return err == nil && len(missing) == 0
 }
 
+// Unsaved returns those of the given snapshots, which existed at the beginning, that need a chunk which no valid pack contains.
+// A listed snapshot may never have been confirmed, because its run was interrupted or failed. Like [Publisher.Publish], Unsaved
+// returns [ErrUnconfirmed] if it cannot tell which packs are valid.
+func (p *Publisher) Unsaved(ctx context.Context, all []*Snapshot) (unsaved []*Snapshot, err error) {
+	if len(all) > 0 && errors.Is(p.ListErr, ErrBadTombstone) {
+		return nil, fmt.Errorf("%w: %w", ErrUnconfirmed, p.ListErr)
+	}
+
+	m := p.manager
+	m.Store.Prefetch(ctx, Roots(all))
+	missing, err := m.MissingChunks(ctx, m.Store.NodeData, all...)
+	if err != nil && !isUnusable(err) {
+		return nil, fmt.Errorf("checking earlier snapshots: %w", err)
+	}
+	if err == nil && len(missing) == 0 {
+		return nil, nil
+	}
+	if len(all) == 1 {
+		return all, nil
+	}
+
+	// The snapshots of one walk share the work, so it does not tell which of them lack data.
+	for half := range slices.Chunk(all, (len(all)+1)/2) {
+		found, err := p.Unsaved(ctx, half)
+		if err != nil {
+			return nil, err
+		}
+		unsaved = append(unsaved, found...)
+	}
+	return unsaved, nil
+}
+
 // Publish writes the snapshots and then verifies that all their chunks are in packs that are not marked for deletion.
 // After that, a concurrent prune cannot destroy the data: a pack is marked by one prune and deleted only by a later
 // prune, which will see the snapshots and rescue their chunks. FORMAT.md has the proof. Those that have been verified are appended

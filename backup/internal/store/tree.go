@@ -84,6 +84,12 @@ func (s *Store) Dir(ctx context.Context, id chunk.ID) ([]tree.Entry, error) {
 	})
 }
 
+// HasDir reports whether valid packs contain all nodes of a directory. It does not look at what the entries refer to.
+func (s *Store) HasDir(ctx context.Context, id chunk.ID) bool {
+	_, branch, err := s.node(ctx, id)
+	return err == nil && s.Has(id, nil) && s.HasAll(Leaves(branch))
+}
+
 // ReadDir reads a whole directory, calling node to load each of its nodes.
 func ReadDir[E tree.Entry | *tree.Entry](id chunk.ID, node func(chunk.ID) ([]E, []tree.LeafRef, error)) ([]E, error) {
 	entries, leaves, err := node(id)
