@@ -9,6 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"coffer/backup/internal/field"
 	"coffer/backup/internal/pack"
 	"coffer/backup/internal/store"
@@ -84,38 +86,58 @@ func (m *Manager) ReadTombstones(ctx context.Context) ([]*Tombstone, error) {
 	m.tombstones.Lock()
 	defer m.tombstones.Unlock()
 
+	names := slices.Collect(maps.Keys(listed))
+	found, errs := m.loadTombstones(ctx, names)
+
 	var all []*Tombstone
 	var unreadable error
 	known := make(map[pack.Name]*Tombstone, len(listed))
-	for name, info := range listed {
-		tombstone := m.tombstones.read[name]
-		if tombstone == nil {
-			tombstone, err = m.loadTombstone(ctx, name)
-			if errors.Is(err, report.ErrNotExist) {
-				// A prune has merged it into another tombstone.
-				continue
-			}
-			if err != nil {
-				// Do not let a damaged tombstone mask an ErrVersion.
-				if !errors.Is(unreadable, report.ErrVersion) {
-					unreadable = fmt.Errorf("%w: %w", ErrBadTombstone, err)
-				}
-				continue
-			}
+	for i, name := range names {
+		if errors.Is(errs[i], report.ErrNotExist) {
+			// A prune has merged it into another tombstone.
+			continue
 		}
-		known[name] = tombstone
+		if errs[i] != nil {
+			// Do not let a damaged tombstone mask an ErrVersion.
+			if !errors.Is(unreadable, report.ErrVersion) {
+				unreadable = fmt.Errorf("%w: %w", ErrBadTombstone, errs[i])
+			}
+			continue
+		}
+		known[name] = found[i]
 
 		// Each caller gets a copy, because a prune reads Written without the lock.
-		dated := *tombstone
-		dated.Written = m.graceStart(name, info)
+		dated := *found[i]
+		dated.Written = m.graceStart(name, listed[name])
 		all = append(all, &dated)
 	}
 
 	m.tombstones.read = known
 	for _, kind := range []string{"tombstones", "waited"} {
-		m.Store.TrimCache(kind, slices.Collect(maps.Keys(listed)))
+		m.Store.TrimCache(kind, names)
 	}
 	return all, unreadable
+}
+
+// loadTombstones returns the tombstone or the error for each name, and reads the unknown ones concurrently. The caller holds
+// m.tombstones.
+func (m *Manager) loadTombstones(ctx context.Context, names []pack.Name) ([]*Tombstone, []error) {
+	found := make([]*Tombstone, len(names))
+	errs := make([]error, len(names))
+
+	var g errgroup.Group
+	g.SetLimit(store.Fetchers)
+	for i, name := range names {
+		if found[i] = m.tombstones.read[name]; found[i] != nil {
+			continue
+		}
+		g.Go(func() error {
+			found[i], errs[i] = m.loadTombstone(ctx, name)
+			return nil
+		})
+	}
+	_ = g.Wait() // the errors are in errs
+	return found, errs
 }
 
 // loadTombstone reads one tombstone, from the cache if possible, and marks its names as removed.
