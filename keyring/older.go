@@ -9,6 +9,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"coffer/seal"
@@ -39,7 +40,16 @@ type Replacement struct {
 func (r *Ring) Sync(ctx context.Context, b upstream.Backend, target seal.ID) (Profile, error) {
 	state := r.State()
 	newest := state.Own[0].Repository(target)
+
+	// These reads do not depend on the writes below, which add only what this machine knows.
+	var older []seal.Key
+	var newer Replacement
+	var olderErr, newerErr error
+	var reading sync.WaitGroup
+	reading.Go(func() { older, olderErr = olderKeys(ctx, b, newest) })
+	reading.Go(func() { newer, newerErr = FindReplacement(ctx, b, newest) })
 	profile, err := SyncProfile(ctx, b, newest, state.Profile)
+	reading.Wait()
 	if err != nil {
 		return profile, err
 	}
@@ -54,8 +64,6 @@ func (r *Ring) Sync(ctx context.Context, b upstream.Backend, target seal.ID) (Pr
 	}
 
 	// Keep what other machines have written, even if only a part of it can be read.
-	older, olderErr := olderKeys(ctx, b, newest)
-	newer, newerErr := FindReplacement(ctx, b, newest)
 	updateErr := r.update(state.Own[0], func(s *State) {
 		s.Own = Union(s.Own, older...)
 		s.Profile = s.Profile.Merge(profile)

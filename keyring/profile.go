@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"coffer/internal/jsonkeep"
@@ -207,13 +208,19 @@ func (p Profile) signedBy(keys *seal.Keys) bool {
 
 // readProfiles reads the two redundant copies of a repository's profile without verifying their MACs. It returns two
 // entries even on error. The entry for a missing, corrupt or unreadable copy has only Repository set.
-func readProfiles(ctx context.Context, b upstream.Backend, id seal.ID) (copies []Profile, firstErr error) {
-	for _, name := range profileNames {
-		raw, err := load(ctx, Repository(b, id), name, maxObject)
-		firstErr = cmp.Or(firstErr, err)
-		copies = append(copies, parseProfile(raw, id))
+func readProfiles(ctx context.Context, b upstream.Backend, id seal.ID) ([]Profile, error) {
+	copies := make([]Profile, len(profileNames))
+	errs := make([]error, len(profileNames))
+	var reading sync.WaitGroup
+	for i, name := range profileNames {
+		reading.Go(func() {
+			var raw []byte
+			raw, errs[i] = load(ctx, Repository(b, id), name, maxObject)
+			copies[i] = parseProfile(raw, id)
+		})
 	}
-	return copies, firstErr
+	reading.Wait()
+	return copies, cmp.Or(errs...)
 }
 
 // maxBrackets limits the depth of a profile, because the indented encoding of a deep unknown field would be huge.

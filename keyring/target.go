@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync"
 
 	"coffer/internal/errhint"
 	"coffer/seal"
@@ -99,29 +100,27 @@ func listProfiles(ctx context.Context, b upstream.Backend) ([]Profile, error) {
 
 	// Each round reads one name, and then skips the rest of its repository.
 	var all []Profile
-	last := ""
-	for {
-		next, err := listNames(ctx, b, repositories, last, 1)
-		if err != nil {
-			return nil, err
-		}
-		if len(next) == 0 {
-			break
-		}
-		last = next[0]
-
+	next, err := listNames(ctx, b, repositories, "", 1)
+	for len(next) > 0 {
+		last := next[0]
 		folder, _, inFolder := strings.Cut(strings.TrimPrefix(last, repositories), "/")
-		id, err := seal.ParseID(folder)
-		if !inFolder || err != nil {
-			continue
+
+		var reading sync.WaitGroup
+		if id, err := seal.ParseID(folder); inFolder && err == nil {
+			reading.Go(func() {
+				// Ignore errors, since a key works without its profile.
+				copies, _ := readProfiles(ctx, b, id)
+				all = append(all, slices.CompactFunc(copies, Profile.sameFile)...)
+			})
+
+			// All names that coffer writes sort before "~".
+			last = max(last, Folder(id)+"~")
 		}
-
-		// Ignore errors, since a key works without its profile.
-		copies, _ := readProfiles(ctx, b, id)
-		all = append(all, slices.CompactFunc(copies, Profile.sameFile)...)
-
-		// All names that coffer writes sort before "~".
-		last = max(last, Folder(id)+"~")
+		next, err = listNames(ctx, b, repositories, last, 1)
+		reading.Wait()
+	}
+	if err != nil {
+		return nil, err
 	}
 	if len(all) == 0 {
 		return nil, ErrNotSetUp
