@@ -28,6 +28,7 @@ import (
 	"coffer/machine/setup"
 	"coffer/machine/sheet"
 	"coffer/seal"
+	"coffer/upstream/s3"
 )
 
 // MoveOptions describe a move of the backups to another target.
@@ -52,6 +53,7 @@ type move struct {
 // target stays in the configuration until the new target has every snapshot that existed at the start. An interrupted move
 // therefore needs no saved state, and is resumed by running it again.
 func Move(ctx context.Context, s *op.Session, m *machine.Machine, o MoveOptions) error {
+	ctx = s3.WithSharedRegions(ctx)
 	plan := move{force: o.Force}
 	chooseOld := func(ctx context.Context) (err error) {
 		plan.from, err = chooseOldTarget(ctx, s, m, o)

@@ -45,6 +45,7 @@ func Add(ctx context.Context, s *op.Session, m *machine.Machine, o AddOptions) e
 		return op.UsageError{Err: err}
 	}
 
+	ctx = s3.WithSharedRegions(ctx)
 	s.ShowStatus("Measuring your files")
 	need := sizeOfFolders(ctx, m)
 	staleBefore := sheet.Check(m)

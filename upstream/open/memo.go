@@ -12,6 +12,7 @@ import (
 
 	"coffer/internal/config"
 	"coffer/upstream"
+	"coffer/upstream/s3"
 )
 
 // A new machine looks at a bucket in several independent steps, each of which connects and reads the same key files
@@ -61,10 +62,10 @@ func WithMemo(ctx context.Context) context.Context {
 	if memoOf(ctx) != nil {
 		return ctx
 	}
-	return context.WithValue(ctx, memoKey{}, new(memo))
+	return context.WithValue(s3.WithSharedRegions(ctx), memoKey{}, new(memo))
 }
 
-// WithoutMemo undoes [WithMemo].
+// WithoutMemo undoes [WithMemo], except that the regions of buckets stay known.
 func WithoutMemo(ctx context.Context) context.Context { return context.WithValue(ctx, memoKey{}, nil) }
 
 func memoOf(ctx context.Context) *memo {

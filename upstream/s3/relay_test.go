@@ -113,8 +113,42 @@ func TestProviderRules(t *testing.T) {
 		"completion has no ETag":           testEmptyETag,
 		"conditional writes conflict":      testConditionalConflict,
 		"parts cannot be copied":           testNoPartCopy,
+		"requests need the region":         testSharedRegion,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, server) })
+	}
+}
+
+// Backends that share a context ask for the region once, but a refusal is not remembered.
+func testSharedRegion(t *testing.T, server *testminio.Server) {
+	direct := s3Config(t, server)
+	mustOpen(t, direct)
+
+	var asked atomic.Int64
+	c := behind(t, direct, func(w http.ResponseWriter, r *http.Request, minio http.Handler) {
+		switch {
+		case r.URL.Query().Has("location"):
+			if asked.Add(1) == 1 {
+				refuse(w, r, 403, "InvalidAccessKeyId", "The key does not exist.")
+				return
+			}
+			fmt.Fprint(w, "<LocationConstraint>eu-north-1</LocationConstraint>")
+		case !strings.Contains(r.Header.Get("Authorization"), "/eu-north-1/"):
+			refuse(w, r, 301, "PermanentRedirect", "Use the specified endpoint.")
+		default:
+			minio.ServeHTTP(w, r)
+		}
+	})
+	c.Region = ""
+
+	ctx := s3.WithSharedRegions(t.Context())
+	for i := range 4 {
+		if _, err := s3.Open(ctx, c); (err != nil) != (i == 0) {
+			t.Errorf("backend %d: %v", i, err)
+		}
+	}
+	if asked.Load() != 2 {
+		t.Errorf("the region was requested %d times, want 2", asked.Load())
 	}
 }
 
