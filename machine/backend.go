@@ -22,15 +22,16 @@ import (
 	"coffer/upstream/s3"
 )
 
-// UseAccessKeys tests an access key against the bucket t with [TryAccessKeys] and saves it if it works.
-func UseAccessKeys(ctx context.Context, file string, t *config.Target, access, secret string) (mayDelete bool, err error) {
+// UseAccessKeys tests an access key against the bucket t with [TryAccessKeys] and saves it if it works. It uploads the large
+// object only if large is set.
+func UseAccessKeys(ctx context.Context, file string, t *config.Target, access, secret string, large bool) (mayDelete bool, err error) {
 	resolved := *t
 	if t.CAFile != "" {
 		if resolved.CAFile, err = config.Expand(filepath.Dir(file), t.CAFile); err != nil {
 			return false, err
 		}
 	}
-	if mayDelete, err = TryAccessKeys(ctx, resolved, access, secret); err != nil {
+	if mayDelete, err = tryAccessKeys(ctx, resolved, access, secret, large); err != nil {
 		return false, err
 	}
 	return mayDelete, SaveAccessKeys(file, t, access, secret)

@@ -439,7 +439,9 @@ func (c Connector) testAccessKey(ctx context.Context, s *op.Session, t *config.T
 		t.Keys = &config.AccessKeys{Access: access, Secret: secret}
 		_, err = c.Inspect(ctx, s, *t)
 	} else {
-		mayDelete, err = machine.UseAccessKeys(ctx, s.ConfigFile, t, access, secret)
+		// A limit on the size of uploads must neither delay nor prevent a recovery.
+		large := !c.Existing
+		mayDelete, err = machine.UseAccessKeys(ctx, s.ConfigFile, t, access, secret, large)
 	}
 
 	// A machine that is set up must not exchange its key for one that cannot back up.

@@ -245,9 +245,10 @@ func (p *planner) planFrom(ctx context.Context, old *catalog.Listing, last *snap
 // list returns the listings of the plan's reachable targets and records the failures in plan.ListingGaps. The first target
 // must be reachable. After a theft, the restore reads no other target, so their failures are recorded in plan.Gaps instead.
 func (p *planner) list(ctx context.Context, plan *Plan) (found []*catalog.Listing, err error) {
-	for i, t := range plan.Machine.Targets() {
-		p.reuseSnapshots(ctx, t)
-		all, err := catalog.ListTarget(ctx, t, p.StolenAt)
+	targets := plan.Machine.Targets()
+	listings, errs := p.listTargets(ctx, targets)
+	for i, t := range targets {
+		all, err := listings[i], errs[i]
 		if err != nil && i == 0 {
 			return nil, err
 		}

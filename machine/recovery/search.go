@@ -221,15 +221,18 @@ func (s *Search) listSnapshots(ctx context.Context, c *candidateTarget) {
 		})
 }
 
-// reuseSnapshots saves t from fetching the snapshots that the search has read at its address.
-func (s *Search) reuseSnapshots(ctx context.Context, t *machine.Target) {
+// listTarget is like [catalog.ListTarget], but does not fetch the snapshots again that the search has read at the address of t.
+func (s *Search) listTarget(ctx context.Context, t *machine.Target) (*catalog.Listing, error) {
 	// After a theft, the search may have read an attacker's version of an object that t reads as it was before.
 	i := slices.IndexFunc(s.targets, func(c *candidateTarget) bool { return c.SameAddress(t.Target) })
 	if i < 0 || !s.StolenAt.IsZero() {
-		return
+		return catalog.ListTarget(ctx, t, s.StolenAt)
 	}
 
-	repos, _ := t.Repositories().All(ctx) // the listing reports the error
+	repos, err := t.Repositories().All(ctx)
+	if err != nil {
+		return nil, err
+	}
 	for _, repo := range repos {
 		for _, searched := range s.targets[i].listing.Repos {
 			if searched.ID == repo.ID {
@@ -237,6 +240,27 @@ func (s *Search) reuseSnapshots(ctx context.Context, t *machine.Target) {
 			}
 		}
 	}
+	return catalog.ListRepositories(t, repos, func(repo *backup.Repo) ([]*snapshot.Snapshot, error) { return repo.Snapshots(ctx) })
+}
+
+// listTargets lists the targets concurrently, and returns the listing or the error of each. If the first fails, it stops the others.
+func (s *Search) listTargets(ctx context.Context, targets []*machine.Target) ([]*catalog.Listing, []error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	listings := make([]*catalog.Listing, len(targets))
+	errs := make([]error, len(targets))
+	var listing sync.WaitGroup
+	for i, t := range targets {
+		listing.Go(func() {
+			listings[i], errs[i] = s.listTarget(ctx, t)
+			if i == 0 && errs[i] != nil {
+				cancel()
+			}
+		})
+	}
+	listing.Wait()
+	return listings, errs
 }
 
 // repositories opens one repository per key on the backend b. The name and id are those of the backend's target.
