@@ -10,6 +10,8 @@ import (
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+
+	"coffer/internal/collector/early"
 )
 
 // The heap may grow by a fifth of its live size or by minGarbage bytes, whichever is more, but never beyond Go's
@@ -20,17 +22,14 @@ const (
 	minGarbage = 24 << 20
 )
 
-// initialPercent postpones the first collection from a heap of 4 MB to 16 MB, which most commands never reach.
-const initialPercent = 400
-
 // Tune arranges for the GC percentage to be adjusted after every collection, unless GOGC is set. Unless GOMEMLIMIT is
 // set, it also makes the collector work harder before the machine runs out of memory. Call it once, from main.
 func Tune() {
+	early.Release()
 	if total := machineMemory(); total > 0 && os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(total / 3 * 2) // the rest is for the program's code and the system
 	}
 	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(initialPercent)
 		adjustAfterCollection()
 	}
 }
