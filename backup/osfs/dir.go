@@ -14,6 +14,7 @@ type Dir struct {
 	pool   *pool
 	parent *Dir // nil: the top, which stays open
 	name   string
+	depth  int // 0 for the top
 	dev    uint64
 	ino    uint64
 	kind   Kind
@@ -21,8 +22,8 @@ type Dir struct {
 	// The mutex of the pool protects these fields.
 	fd     handle // or closed
 	users  int
-	recent bool // used since pool.add last considered closing it
-	slot   int  // in pool.open
+	credit int // how many more times pool.add passes it over, unless it is used again
+	slot   int // in pool.open
 }
 
 // maxOpen is how many unused directories of a tree stay open.
@@ -54,7 +55,7 @@ func Open(path string) (*Dir, error) {
 
 // Dir opens the subdirectory with this name. It does not follow a symlink.
 func (d *Dir) Dir(name string) (*Dir, error) {
-	sub := &Dir{pool: d.pool, parent: d, name: name, fd: closed}
+	sub := &Dir{pool: d.pool, parent: d, name: name, depth: d.depth + 1, fd: closed}
 	fd, err := sub.acquire()
 	if err != nil {
 		return nil, err
@@ -121,8 +122,16 @@ func (d *Dir) acquireLocked() (handle, error) {
 		}
 	}
 	d.users++
-	d.recent = true
+	d.credit = creditAt(d.depth)
 	return d.fd, nil
+}
+
+// creditAt returns how many sweeps of [pool.add] an unused directory survives. In a very deep tree, every 32nd level stays open
+// twice as long as the others, every 64th four times as long, and so on. Without these, each reopening would start at the top,
+// and push all other directories out of the pool on its way.
+func creditAt(depth int) int {
+	lowestBit := depth & -depth
+	return max(1, lowestBit/16)
 }
 
 // openIn opens d by its name in parent. If d was open before, the name must still lead to the same directory.
@@ -163,16 +172,20 @@ func (e opaqueError) Error() string { return e.err.Error() }
 
 // add adds an open directory. If too many directories are open, it closes one that was not used recently.
 func (p *pool) add(d *Dir) {
-	// Evict with the clock algorithm. The first sweep may only clear the marks, so allow two. If all directories are
-	// in use, the pool grows beyond maxOpen.
-	for tries := 2 * len(p.open); len(p.open) >= maxOpen && tries > 0; tries-- {
+	// Evict with the clock algorithm. If all directories are in use, the pool grows beyond maxOpen.
+	for inUse := 0; len(p.open) >= maxOpen && inUse < len(p.open); {
 		p.hand = (p.hand + 1) % len(p.open)
 		old := p.open[p.hand]
-		if old.users == 0 && !old.recent {
+		if old.users > 0 {
+			inUse++
+			continue
+		}
+		if old.credit == 0 {
 			p.close(old)
 			break
 		}
-		old.recent = false
+		old.credit--
+		inUse = 0
 	}
 
 	d.slot = len(p.open)

@@ -148,7 +148,13 @@ func (l *undoLog) plan(path string, s undoStep) {
 	l.err = cmp.Or(l.err, err)
 	l.planned = append(l.planned, line...)
 	l.planned = append(l.planned, '\n')
+	if len(l.planned) > maxPlanned {
+		l.writeLocked()
+	}
 }
+
+// maxPlanned is the number of buffered bytes at which they are written early, because a batch may have many long paths.
+const maxPlanned = 256 << 10
 
 // write flushes the buffered steps to the undo log. One command may start several restores that append to the same
 // log, so write uses a single Write call to keep their lines from interleaving.
@@ -158,7 +164,11 @@ func (l *undoLog) write() {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.writeLocked()
+}
 
+// writeLocked implements write. The caller holds l.mu.
+func (l *undoLog) writeLocked() {
 	if l.file == nil && l.err == nil && len(l.planned) > 0 {
 		l.err = l.open()
 	}
