@@ -153,6 +153,9 @@ func repetition(t *testing.T, workload string, rep int) {
 
 	step("unchanged", "backup")
 	step("restore", "restore")
+	if workload == "large" {
+		measurePlain(tools[0], server, "large/restore")
+	}
 	source.Sh("find -type f | sort | sed -n '2~2p' | xargs -d '\\n' rm")
 	for _, o := range tools {
 		o.run("backup")
@@ -219,6 +222,8 @@ func report() {
 		case "tree/first", "tree/prune":
 			ratio("sent", 1)
 			ratio("stored", 1)
+		case "large/restore":
+			bench.Want(step+"/wall-over-plain", samples.Median("coffer "+step+"/wall")/samples.Median("plain "+step+"/wall"), "<=", 1.6)
 		case "big/insert":
 			bench.Want(step+"/sent-MB", samples.Median("coffer "+step+"/sent"), "<=", 2)
 		}

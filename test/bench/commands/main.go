@@ -148,12 +148,13 @@ func (w *world) run() {
 
 	open := " --target " + w.s3 + "/coffer --paper-key " + w.Path("key")
 	w.compare("cold-history", w.newMachine(), "history"+open, "snapshots")
+	w.recoverAll("recover")
 	w.checkDrive()
 	w.importRestic("import", "")
 	w.importRestic("import-newest", "latest")
 	w.purge()
 	w.copyHistory()
-	w.recoverAll()
+	w.recoverAll("recover-two")
 }
 
 // mount measures the time until a mounted backup has shown the content of a file.
@@ -233,8 +234,10 @@ func (w *world) copyHistory() {
 	w.report("move", w.command(w.Machine, "coffer", "target move second "+w.bucket("third")), restic)
 }
 
-// recoverAll compares getting all files back on a new machine.
-func (w *world) recoverAll() {
+// recoverAll compares getting all files back on a new machine. Once there is a second target, coffer also reads that one.
+func (w *world) recoverAll(name string) {
 	must(w.t, os.Rename(w.Path("src"), w.Path("lost")))
-	w.compare("recover", w.newMachine(), "recover --yes --target "+w.s3+"/coffer --paper-key "+w.Path("key"), "restore latest --target out")
+	w.compare(name, w.newMachine(), "recover --yes --target "+w.s3+"/coffer --paper-key "+w.Path("key"), "restore latest --target out")
+	must(w.t, os.RemoveAll(w.Path("src")))
+	must(w.t, os.Rename(w.Path("lost"), w.Path("src")))
 }
