@@ -223,7 +223,8 @@ func report() {
 			ratio("sent", 1)
 			ratio("stored", 1)
 		case "large/restore":
-			bench.Want(step+"/wall-over-plain", samples.Median("coffer "+step+"/wall")/samples.Median("plain "+step+"/wall"), "<=", 1.6)
+			// This has no limit, because it mostly shows how fast the processor decrypts and hashes.
+			bench.Note(step+"/wall-over-plain", samples.Median("coffer "+step+"/wall")/samples.Median("plain "+step+"/wall"))
 		case "big/insert":
 			bench.Want(step+"/sent-MB", samples.Median("coffer "+step+"/sent"), "<=", 2)
 		}
