@@ -53,7 +53,7 @@ of saving a dump. These choices are saved in the settings.`,
 			case omitted || cloudOnly:
 				return c.emitResult(dismiss.Omission(ctx, c.session, m, paths[0], cloudOnly))
 			}
-			return c.emitResult(dismiss.Alerts(ctx, c.session, m, paths, reminder))
+			return c.emitResult(dismiss.Alerts(c.session, m, paths, reminder))
 		}),
 	}
 

@@ -36,14 +36,13 @@ func (d *DismissResult) add(folder string) {
 
 // Alerts closes the ransomware alerts of the folders at paths, or of all folders. If the status shows reminders instead, it
 // ends those. With onlyReminders it never closes an alert, which may have been raised since the user read the status.
-func Alerts(ctx context.Context, s *op.Session, m *machine.Machine, paths []string, onlyReminders bool) (*DismissResult, error) {
+func Alerts(s *op.Session, m *machine.Machine, paths []string, onlyReminders bool) (*DismissResult, error) {
 	folders, err := sources.Select(m.Settings, paths)
 	if err != nil {
 		return nil, err
 	}
 
-	what := "alert"
-	dismiss := func(m *machine.Machine, folder string) (bool, error) { return Alert(ctx, m, folder) }
+	what, dismiss := "alert", Alert
 	if onlyReminders || len(m.Reminders()) > 0 {
 		what, dismiss = "reminder", Reminder
 	}
@@ -66,12 +65,9 @@ func Alerts(ctx context.Context, s *op.Session, m *machine.Machine, paths []stri
 }
 
 // Alert closes the ransomware alert of the folder with this name, but not those of the folders inside it.
-func Alert(ctx context.Context, m *machine.Machine, folder string) (wasOpen bool, err error) {
+func Alert(m *machine.Machine, folder string) (wasOpen bool, err error) {
 	if wasOpen, err = m.Journal().Dismiss(folder); err != nil {
 		return false, fmt.Errorf("dismissing the alert for %s: %w", folder, err)
-	}
-	if wasOpen {
-		releaseIfAnswered(ctx, m, folder)
 	}
 	return wasOpen, nil
 }
@@ -85,11 +81,10 @@ func Reminder(m *machine.Machine, folder string) (wasOpen bool, err error) {
 }
 
 // Deletion ends the warning about the mass deletion d, so that the last backup before it can expire.
-func Deletion(ctx context.Context, m *machine.Machine, d change.Deletion) error {
+func Deletion(m *machine.Machine, d change.Deletion) error {
 	if _, err := m.Journal().DismissDeletion(d.Source, d.Before.ID); err != nil {
 		return fmt.Errorf("dismissing the deletion in %s: %w", d.Path, err)
 	}
-	releaseIfAnswered(ctx, m, d.Source)
 	return nil
 }
 

@@ -58,10 +58,12 @@ func TestOwnerEndsExpiryHold(t *testing.T) {
 	u.Coffer(cli.ExitOK, "s3", "resume", "app")
 	wantHold(false)
 
-	// The web UI dismisses the deletion itself.
+	// Dismissing a deletion, as the web UI offers after a restore, says nothing about the rules that may have caused it.
 	deleteMany()
 	storeHold()
-	u.Check(dismiss.Deletion(ctx, u.Open(), u.Open().Deletions()[0]))
+	u.Check(dismiss.Deletion(u.Open(), u.Open().Deletions()[0]))
+	wantHold(true)
+	u.Coffer(cli.ExitOK, "s3", "resume", "app")
 	wantHold(false)
 
 	// The backup of an emptied bucket fails instead of reporting a mass deletion.

@@ -48,7 +48,7 @@ func (w *Web) dismiss(r *http.Request) error {
 		return &pageError{http.StatusConflict, "This folder has a newer alert, which was not dismissed.", advice.Say("The overview shows it.")}
 	}
 
-	if _, err := dismiss.Alert(r.Context(), m, source); err != nil {
+	if _, err := dismiss.Alert(m, source); err != nil {
 		return err
 	}
 	w.config.Publish(daemon.Event{Kind: daemon.Alerted, Result: "The ransomware alert for " + displayPath(source) + " was dismissed"})
@@ -62,7 +62,7 @@ func (w *Web) dismissDeletion(r *http.Request) error {
 		if d.Before.ID != r.FormValue("before") {
 			continue
 		}
-		if err := dismiss.Deletion(r.Context(), m, d); err != nil {
+		if err := dismiss.Deletion(m, d); err != nil {
 			return err
 		}
 		w.config.Publish(daemon.Event{Kind: daemon.Alerted, Result: "The alert about the deletion in " + displayPath(d.Path) + " was dismissed"})
