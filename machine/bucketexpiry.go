@@ -94,7 +94,7 @@ func (m *Machine) bucketRecord(name string) (change.Record, bool) {
 // It reads only local state.
 func (m *Machine) BucketHasAlert(name string) bool {
 	r, backedUp := m.bucketRecord(name)
-	return backedUp && (r.Alert != nil || len(r.Deletions(time.Now())) > 0 || disk.Exists(m.emptiedMarker(name)))
+	return backedUp && (r.Alert != nil || len(r.Deletions(time.Now())) > 0 || m.isUnexpectedlyEmpty(name))
 }
 
 // DismissBucketDeletions ends all causes of [Machine.BucketHasAlert]. It fails if one of them is a ransomware alert.
@@ -108,8 +108,22 @@ func (m *Machine) DismissBucketDeletions(name string) error {
 			return fmt.Errorf("dismissing the deletion in %s: %w", d.Path, err)
 		}
 	}
-	m.recordEmptied(name, false)
-	return nil
+	if !m.isUnexpectedlyEmpty(name) {
+		return nil
+	}
+
+	// Removing the marker would not do, because the next backup would bring it back.
+	return os.MkdirAll(m.emptiedAnswer(name), 0o700)
+}
+
+// isUnexpectedlyEmpty reports whether a bucket has an [Machine.emptiedMarker] that the owner has not answered.
+func (m *Machine) isUnexpectedlyEmpty(name string) bool {
+	return disk.Exists(m.emptiedMarker(name)) && !disk.Exists(m.emptiedAnswer(name))
+}
+
+// emptiedAnswer returns the path of the owner's answer to the [Machine.emptiedMarker], with which it is removed.
+func (m *Machine) emptiedAnswer(name string) string {
+	return filepath.Join(m.emptiedMarker(name), "answered")
 }
 
 // emptiedMarker returns the path of a marker that exists while the backups of a bucket fail because it has become empty. They then

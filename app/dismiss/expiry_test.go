@@ -70,6 +70,16 @@ func TestOwnerEndsExpiryHold(t *testing.T) {
 	app.Delete("kept")
 	u.WantOutput("unexpectedly empty", cli.ExitFailed, "backup", "/s3/app")
 	wantHold(true)
+	u.Coffer(cli.ExitOK, "s3", "resume", "app")
+	u.WantOutput("unexpectedly empty", cli.ExitFailed, "backup", "/s3/app")
+	wantHold(false)
+
+	// That answer does not cover the next time, and a client cannot end the hold by refilling the bucket.
+	app.Put("kept", "x")
+	u.Coffer(cli.ExitOK, "backup", "/s3/app")
+	app.Delete("kept")
+	u.WantOutput("unexpectedly empty", cli.ExitFailed, "backup", "/s3/app")
+	wantHold(true)
 	storeHold()
 	app.Put("kept", "x")
 	u.Coffer(cli.ExitOK, "backup", "/s3/app")
