@@ -64,7 +64,7 @@ func (m *Machine) readBucket(
 	}
 	defer source.Close()
 
-	done := m.expectExpired(f.Bucket, &o)
+	done := m.expectExpired(f, &o)
 	s, r, err := repo.Backup(ctx, o)
 	if err == nil && s != nil && !s.Incomplete {
 		done()

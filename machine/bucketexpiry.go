@@ -38,10 +38,10 @@ func (m *Machine) RecordExpired(name string, objects []ExpiredObject) error {
 	return nil
 }
 
-// expectExpired makes the backup o of a bucket expect the absence of the objects from [Machine.RecordExpired]. Call done once
-// that backup is complete.
-func (m *Machine) expectExpired(name string, o *backup.BackupOptions) (done func()) {
-	log := m.expiryLog(name)
+// expectExpired makes the backup o of the bucket f expect the absence of the objects from [Machine.RecordExpired], or of any objects
+// if f allows deletions. Call done once that backup is complete.
+func (m *Machine) expectExpired(f config.Folder, o *backup.BackupOptions) (done func()) {
+	log := m.expiryLog(f.Bucket)
 	started := time.Now()
 
 	// Read the log only after the scan, and only if something is missing.
@@ -53,7 +53,7 @@ func (m *Machine) expectExpired(name string, o *backup.BackupOptions) (done func
 		return set
 	})
 	if o.Detector != nil {
-		o.Detector.Expired = func(name string, size int64) bool { return read().Has(name, size) }
+		o.Detector.Expired = func(name string, size int64) bool { return f.AllowDeletions || read().Has(name, size) }
 	}
 
 	// Rules may empty a bucket. If a client does so instead, that still counts as a mass deletion.

@@ -1,6 +1,7 @@
 package dismiss_test
 
 import (
+	"crypto/rand"
 	"fmt"
 	"strings"
 	"testing"
@@ -10,7 +11,9 @@ import (
 	"coffer/app/cli"
 	"coffer/app/dismiss"
 	"coffer/app/gateway"
+	"coffer/daemon/service"
 	"coffer/daemon/service/endpoint"
+	"coffer/internal/config"
 	"coffer/test/clitest"
 	"coffer/test/need"
 )
@@ -86,4 +89,43 @@ func TestOwnerEndsExpiryHold(t *testing.T) {
 	wantHold(true)
 	u.Coffer(cli.ExitOK, "s3", "resume", "app")
 	wantHold(false)
+}
+
+func TestRoutineDeletionsHoldNoRules(t *testing.T) {
+	need.Slow(t)
+	u, app := clitest.WithGateway(t)
+	app.Put("kept", "x")
+	for i := range 15 {
+		app.Put(fmt.Sprint("logs/", i), fmt.Sprint(100+i))
+	}
+	u.Coffer(cli.ExitOK, "backup", "/s3/app")
+	u.Check(config.Edit(u.Open().File, func(c *config.Settings) {
+		for i, f := range c.Folders {
+			c.Folders[i].AllowDeletions = f.Bucket == "app"
+		}
+	}))
+	_, err := service.NewClient(u.Open().Settings.Control).ReloadSettings(t.Context())
+	u.Check(err)
+
+	const letters = 25
+	for i := range 15 {
+		app.Delete(fmt.Sprint("logs/", i))
+	}
+	for i := range letters {
+		app.Put(fmt.Sprintf("%d.txt", i), strings.Repeat(fmt.Sprint("Dear Anna, ", i), 400))
+	}
+	u.Coffer(cli.ExitOK, "backup", "/s3/app")
+	if m := u.Open(); m.BucketHasAlert("app") {
+		t.Fatalf("mass deletions: %v", m.Deletions())
+	}
+
+	// Ransomware deletes the originals too.
+	for i := range letters {
+		encrypted := make([]byte, 5000)
+		rand.Read(encrypted)
+		app.Put(fmt.Sprintf("%d.txt.locked", i), string(encrypted))
+		app.Delete(fmt.Sprintf("%d.txt", i))
+	}
+	u.WantOutput("look encrypted", cli.ExitOK, "backup", "/s3/app")
+	u.WantOutput("open ransomware alert", cli.ExitFailed, "s3", "resume", "app")
 }

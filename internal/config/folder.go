@@ -38,6 +38,7 @@ type Folder struct {
 	AllowUnmounted bool     `toml:"allow_unmounted,omitempty"`     // also back up if the folder is suddenly empty or not a mount point any more
 	AllowOmitted   []string `toml:"allow_not_backed_up,omitempty"` // do not ask about missing data at or below these paths, which are absolute or relative to Path
 	AllowCloudOnly bool     `toml:"allow_cloud_only,omitempty"`    // do not ask about files that exist only in the cloud
+	AllowDeletions bool     `toml:"allow_deletions,omitempty"`     // bucket: deleting many objects is routine, so it causes no warning and no hold on lifecycle rules
 
 	// AllowLiveDatabases lists paths, relative to Path, at or below which running database servers need no dump.
 	AllowLiveDatabases []string `toml:"allow_live_databases,omitempty"`
@@ -103,6 +104,9 @@ func (f *Folder) complete(d *document, at string, schedule []string, names map[s
 		if strings.TrimSpace(p) == "" || strings.ContainsAny(p, "\n\x00") {
 			d.fail(at+"exclude", "%q is not a valid pattern", p)
 		}
+	}
+	if f.AllowDeletions && f.Bucket == "" {
+		d.fail(at+"allow_deletions", "needs bucket")
 	}
 	if f.User != "" && !f.HasCommands() {
 		d.fail(at+"user", "needs command, before or after")

@@ -147,7 +147,9 @@ func stoppedRules(m *machine.Machine, bucket string, x proxy.BucketExpiry) (foun
 		found.Inform(problem.Lifecycle, nil, "nothing expires in %q %s", bucket, reason)
 		found.SetSubject("held:" + bucket)
 	case x.Held || m.BucketHasAlert(bucket):
-		found.Warn(problem.Lifecycle, advice.Do("If the bucket and its rules are as they should be", action.ResumeExpiry.For(bucket)),
+		hint := advice.Do("If the bucket and its rules are as they should be", action.ResumeExpiry.For(bucket)).
+			Say("If such deletions are routine, also set allow_deletions = true for the bucket.")
+		found.Warn(problem.Lifecycle, hint,
 			"the lifecycle rules of %q are on hold, because many of its objects were deleted or looked encrypted", bucket)
 		found.SetSubject("waiting:" + bucket)
 		found[0].Anonymized = "lifecycle rules of the S3 gateway are on hold"
