@@ -15,6 +15,10 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/lifecycle"
+
 	"coffer/internal/notify"
 	"coffer/test/need"
 	"coffer/test/testfiles"
@@ -386,6 +390,42 @@ func TestRemoveTargetInService(t *testing.T) {
 	u.waitForText("/activity", "A backup target was changed in a browser")
 	removes("first", "yes")
 	u.checkText("is the only place", `value="target add"`)
+}
+
+func TestResumeRulesInService(t *testing.T) {
+	need.Slow(t)
+	c, u := runningService(t)
+	ctx, address := t.Context(), testuser.FreeAddress(t)
+	c.Must("coffer", "pause")
+	u.startFlow("s3 on")
+	u.answerWith(strings.TrimPrefix(address, "127.0.0.1:"))
+	u.startFlow("s3 add")
+	u.answerWith("logs")
+	u.answerWith("yes")
+	key := credentials.NewStaticV4("logs", u.find(`Secret key</dt><dd><code>([^<]+)`), "")
+	u.answerWith()
+	app, err := minio.New(address, &minio.Options{Creds: key, Region: "us-east-1"})
+	testfiles.Must(t, err)
+
+	rule := lifecycle.Rule{Status: "Enabled", Expiration: lifecycle.Expiration{Days: 30}}
+	testfiles.Must(t, app.SetBucketLifecycle(ctx, "logs", &lifecycle.Configuration{Rules: []lifecycle.Rule{rule}}))
+	for i := range 16 {
+		_, err := app.PutObject(ctx, "logs", fmt.Sprint(i), strings.NewReader(fmt.Sprint(100+i)), 3, minio.PutObjectOptions{})
+		testfiles.Must(t, err)
+	}
+	c.Must("coffer", "backup", "/s3/logs")
+	for i := range 15 {
+		testfiles.Must(t, app.RemoveObject(ctx, "logs", fmt.Sprint(i), minio.RemoveObjectOptions{}))
+	}
+	c.Must("coffer", "backup", "/s3/logs")
+
+	u.waitForText("/", `/flow/start?arg=logs" name="flow" value="resume expiry"`)
+	u.checkText("are on hold", "15 files deleted in", "Resume the rules")
+	u.submitAndWait("/flow/start?arg=logs", url.Values{"flow": {"resume expiry"}})
+	u.checkText("no longer wait for you")
+	u.submit("/flow/leave", nil)
+	u.waitForText("/", "has set a lifecycle rule")
+	u.checkText("!are on hold", "!15 files deleted in")
 }
 
 func TestCheckAndNewKeyInService(t *testing.T) {
