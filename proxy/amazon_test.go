@@ -64,6 +64,19 @@ func TestDateWithZone(t *testing.T) {
 	}
 }
 
+func TestNoObjectIsArchived(t *testing.T) {
+	w := newBucket(t)
+	w.must(testRequest{method: "PUT", path: "/bucket/key", body: []byte("x")}, 200)
+	archive := header("X-Amz-Storage-Class", "GLACIER")
+	w.must(testRequest{method: "PUT", path: "/bucket/new", header: archive, body: []byte("x")}, 400)
+	w.must(testRequest{method: "POST", path: "/bucket/new", query: "uploads", header: archive}, 400)
+	w.must(testRequest{method: "PUT", path: "/bucket/new", header: header("X-Amz-Copy-Source", "bucket/key", "X-Amz-Storage-Class", "GLACIER")}, 400)
+
+	if got := storageClass(map[string]string{"x-amz-storage-class": "GLACIER"}); got != "STANDARD" {
+		t.Errorf("an object from an earlier release has the class %s", got)
+	}
+}
+
 // TestPresignedHeaders: an upload to a presigned URL gets the metadata and storage class in its query.
 func TestPresignedHeaders(t *testing.T) {
 	w := newBucket(t)

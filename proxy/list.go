@@ -11,6 +11,7 @@ import (
 
 	"coffer/proxy/internal/index"
 	"coffer/proxy/internal/s3"
+	"coffer/upstream"
 )
 
 const maxPageSize = 1000 // names in one response
@@ -186,8 +187,9 @@ func newObjectList(rq *request, l listRequest, page index.Page, withOwner bool) 
 	return result
 }
 
+// storageClass returns the class to report for an object. Earlier releases stored archive classes, although every object can be read at once.
 func storageClass(headers map[string]string) string {
-	if c := headers["x-amz-storage-class"]; c != "" {
+	if c := headers["x-amz-storage-class"]; c != "" && !upstream.IsArchiveClass(c) {
 		return c
 	}
 	return "STANDARD"

@@ -15,17 +15,13 @@ import (
 	"github.com/minio/minio-go/v7/pkg/lifecycle"
 
 	"coffer/internal/errhint"
+	"coffer/upstream"
 )
-
-// isArchive reports whether objects of a storage class must be restored before they can be read.
-func isArchive(class string) bool {
-	return strings.EqualFold(class, "GLACIER") || strings.EqualFold(class, "DEEP_ARCHIVE")
-}
 
 // checkClass returns an error if the configured storage class is an archive class, whose objects could not be read
 // back. It is checked on writes rather than in New, so that such a setting never blocks a recovery.
 func (b *Backend) checkClass() error {
-	if !isArchive(b.class) {
+	if !upstream.IsArchiveClass(b.class) {
 		return nil
 	}
 	err := fmt.Errorf("storage_class is %q, an archive class from which coffer cannot restore", b.class)
@@ -86,13 +82,13 @@ func (b *Backend) Lifecycle(ctx context.Context) (*Lifecycle, error) {
 			l.ExpiresVersions = l.ExpiresVersions || coversAll
 			l.VersionDays = min(days, cmp.Or(l.VersionDays, days))
 		}
-		if slices.ContainsFunc(rule.VersionClasses, isArchive) {
+		if slices.ContainsFunc(rule.VersionClasses, upstream.IsArchiveClass) {
 			l.ArchivesVersions = true
 		}
 		if !rule.Expiration.IsDaysNull() || !rule.Expiration.IsDateNull() {
 			l.Deletes = true
 		}
-		if i := slices.IndexFunc(rule.Classes, isArchive); i >= 0 {
+		if i := slices.IndexFunc(rule.Classes, upstream.IsArchiveClass); i >= 0 {
 			l.Archive = rule.Classes[i]
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"coffer/backup/tree"
+	"coffer/upstream"
 )
 
 const (
@@ -21,6 +22,8 @@ const (
 	// escapedSuffix follows the name of a header in that attribute if its value is percent-encoded, because it is not UTF-8.
 	// No real header has this character in its name.
 	escapedSuffix = ":"
+
+	classHeader = "X-Amz-Storage-Class"
 
 	// tagsHeader holds the tags of an object; see [encodeTags].
 	tagsHeader = "X-Amz-Tagging"
@@ -42,7 +45,7 @@ const (
 // storedHeaders are the headers that a backup keeps, besides the metadata and the tags.
 var storedHeaders = []string{
 	"Cache-Control", "Content-Disposition", "Content-Encoding", "Content-Language", "Content-Type", "Expires",
-	"X-Amz-Storage-Class", lockModeHeader, lockUntilHeader, legalHoldHeader,
+	classHeader, lockModeHeader, lockUntilHeader, legalHoldHeader,
 }
 
 // listedHeaders are the headers that a listing reports too. A change to one of them makes the next backup read the object again,
@@ -134,6 +137,11 @@ func headersOf(e *tree.Entry) (headers, error) {
 			}
 		}
 		h[name] = value
+	}
+
+	// Only earlier releases of the gateway accepted these classes. It now reports such an object as a standard one.
+	if upstream.IsArchiveClass(h[classHeader]) {
+		h[classHeader] = "STANDARD"
 	}
 	return h, nil
 }

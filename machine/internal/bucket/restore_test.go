@@ -147,6 +147,17 @@ func TestRoundTrip(t *testing.T) {
 	restore(AddMissing, Result{Created: all})
 }
 
+func TestRestoreOfArchivedObject(t *testing.T) {
+	f := newFixture(t)
+	saved := headers{"Content-Type": "text/plain", classHeader: "GLACIER"}
+	e := &tree.Entry{Xattrs: []tree.Xattr{{Name: headersXattr, Value: must(saved.encode())}}}
+
+	f.put("key", "x", must(headersOf(e)))
+	if _, got := f.get("key"); !got.matches(e) {
+		t.Errorf("got the headers %q", got)
+	}
+}
+
 // An object differs if only its headers or tags do, even within the second of its backup.
 func TestOnlyAttributesDiffer(t *testing.T) {
 	f := newFixture(t)

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/minio/minio-go/v7/pkg/s3utils"
+
+	"coffer/upstream"
 )
 
 const (
@@ -45,6 +47,11 @@ func ReadAttributes(h http.Header) (Attributes, error) {
 		if value != "" {
 			a.Headers[strings.ToLower(name)] = value
 		}
+	}
+
+	// Other classes are harmless labels, but clients such as the AWS CLI skip an archived object instead of downloading it.
+	if upstream.IsArchiveClass(h.Get("X-Amz-Storage-Class")) {
+		return a, errArchiveClass
 	}
 
 	size := 0

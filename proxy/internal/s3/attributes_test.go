@@ -26,6 +26,9 @@ func TestLimitsOfAttributes(t *testing.T) {
 	}{
 		{"X-Amz-Meta-A", strings.Repeat("x", 2047), nil},
 		{"X-Amz-Meta-A", strings.Repeat("x", 2048), ErrMetadataTooLarge},
+		{"X-Amz-Storage-Class", "GLACIER_IR", nil},
+		{"X-Amz-Storage-Class", "GLACIER", errArchiveClass},
+		{"X-Amz-Storage-Class", "DEEP_ARCHIVE", errArchiveClass},
 		{"X-Amz-Tagging", tenTags, nil},
 		{"X-Amz-Tagging", tenTags + "&k=", errTooManyTags},
 		{"X-Amz-Tagging", strings.Repeat("ä", 128) + "=" + strings.Repeat("ä", 256), nil},

@@ -127,6 +127,10 @@ var (
 		Code: "InvalidRequest", Status: 400,
 		Message: "Invalid request.",
 	}
+	errArchiveClass = &Error{
+		Code: "InvalidStorageClass", Status: 400,
+		Message: "The gateway has no archive, so it does not offer the storage classes GLACIER and DEEP_ARCHIVE.",
+	}
 	ErrKeyTooLong = &Error{
 		Code: "KeyTooLongError", Status: 400,
 		Message: "Your key is too long. The limit is 1024 bytes.",
