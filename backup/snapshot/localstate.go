@@ -144,6 +144,7 @@ func (st *LocalState) updateFile(fn func(*machineState)) error {
 	err := fileIn[machineState](st.Dir, stateFile).Update(func(stored *machineState) {
 		called = true
 		st.adopt(*stored)
+		st.recoverIdentity()
 		fn(&st.state)
 		*stored = st.state
 		st.saveIdentity()
@@ -165,7 +166,19 @@ func (st *LocalState) saveIdentity() {
 }
 
 // read reloads the state.
-func (st *LocalState) read() { st.adopt(readFile[machineState](st, stateFile)) }
+func (st *LocalState) read() {
+	st.adopt(readFile[machineState](st, stateFile))
+	if st.missingIdentity().isZero() {
+		return
+	}
+
+	// The update that gives the machine its ID writes the copy first, so only a reading under the lock proves a loss.
+	err := fileIn[machineState](st.Dir, stateFile).Update(func(stored *machineState) { st.adopt(*stored) })
+	if err != nil {
+		st.Log.Warn("cannot read this computer's state file again", zap.Error(err))
+	}
+	st.recoverIdentity()
+}
 
 // readFile returns the content of the named file in st.Dir, or the zero value if it is missing or unreadable.
 func readFile[T any](st *LocalState, name string) (value T) {
@@ -180,13 +193,10 @@ func readFile[T any](st *LocalState, name string) (value T) {
 }
 
 // adopt makes stored, the content of the state file, the current state. If the file was missing or unreadable, the last
-// known state is kept or, failing that, at least the machine's identity is recovered.
+// known state is kept.
 func (st *LocalState) adopt(stored machineState) {
 	if stored.Repos != nil || !stored.identity().isZero() {
 		st.state = stored
-	}
-	if st.state.identity().isZero() {
-		st.recoverIdentity()
 	}
 
 	// The open repository always has an entry.
@@ -196,9 +206,17 @@ func (st *LocalState) adopt(stored machineState) {
 	st.state.repoState = cmp.Or(repos[st.Repo], &repoState{})
 }
 
-// recoverIdentity takes the machine's identity from its second copy, if there is one.
+// missingIdentity returns the second copy of the machine's identity if the state has none, and otherwise the zero value.
+func (st *LocalState) missingIdentity() identity {
+	if !st.state.identity().isZero() {
+		return identity{}
+	}
+	return readFile[identity](st, identityFile)
+}
+
+// recoverIdentity takes the machine's identity from its second copy if the state has lost it.
 func (st *LocalState) recoverIdentity() {
-	id := readFile[identity](st, identityFile)
+	id := st.missingIdentity()
 	if id.isZero() {
 		return
 	}

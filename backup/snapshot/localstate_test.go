@@ -3,10 +3,12 @@ package snapshot
 import (
 	"os"
 	"path/filepath"
+	"sync"
 	"testing"
 	"time"
 
 	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
 
 	"coffer/backup/internal/pack"
 )
@@ -46,5 +48,29 @@ func TestIdentitySurvivesTheLossOfOneFile(t *testing.T) {
 	must(ForgetMachine(dir))
 	if got := open().Own(all); len(got) > 0 {
 		t.Errorf("a forgotten machine owns %v", got)
+	}
+}
+
+func TestReadDuringFirstUpdateFindsNoLoss(t *testing.T) {
+	dir := t.TempDir()
+	core, warnings := observer.New(zap.WarnLevel)
+	reader := &LocalState{Dir: dir, Log: zap.New(core)}
+	writer := &LocalState{Dir: dir, Log: zap.New(core)}
+
+	var seen machineState
+	var reading sync.WaitGroup
+	err := writer.update(func(m *machineState) {
+		m.ensureID()
+		writer.saveIdentity()
+		reading.Go(func() { reader.view(func(m *machineState) { seen = *m }) })
+		time.Sleep(100 * time.Millisecond) // for the reader to find the copy without the state file
+	})
+	reading.Wait()
+
+	if err != nil || warnings.Len() > 0 {
+		t.Errorf("got %v and the warnings %v", err, warnings.All())
+	}
+	if seen.MachineID != writer.state.MachineID || !seen.LostUntil.IsZero() {
+		t.Errorf("the reader has the ID %v, and a loss until %v", seen.MachineID, seen.LostUntil)
 	}
 }
