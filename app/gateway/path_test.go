@@ -1,6 +1,7 @@
 package gateway_test
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -43,6 +44,37 @@ func TestPathsInBuckets(t *testing.T) {
 	app.Delete("anna/terms")
 	p.Coffer(cli.ExitOK, "backup")
 	p.WantOutput("The same content is still backed up in 1 file", cli.ExitOK, "purge", "/s3/app/anna", "--yes")
+}
+
+// The preview of a deletion tells live objects from overwritten and deleted ones.
+func TestLossInBucket(t *testing.T) {
+	p, app := clitest.WithGateway(t)
+	for _, key := range []string{"logs/live%", "logs/edited", "logs/deleted"} {
+		app.Put(key, key)
+	}
+	p.Coffer(cli.ExitOK, "backup")
+	app.Put("logs/edited", "something else")
+	app.Delete("logs/deleted")
+
+	got := p.Coffer(cli.ExitUsage, "purge", "/s3/app/logs")
+	for _, want := range []string{
+		"1 file no longer in a bucket (12 B): /s3/app/logs/deleted",
+		"1 earlier version of changed files (11 B): /s3/app/logs/edited",
+		"1 file still in a bucket (10 B): /s3/app/logs/live%",
+	} {
+		if !strings.Contains(got, want) {
+			t.Errorf("the preview lacks %q:\n%s", want, got)
+		}
+	}
+
+	// So many paths are looked up in a listing.
+	paths := []string{"/s3/app/logs", "/s3/app/logs/live%25"}
+	for i := range 2000 {
+		paths = append(paths, fmt.Sprint("/s3/app/logs/", i))
+	}
+	if missing, err := p.Open().MissingPaths(t.Context(), paths...); err != nil || len(missing) != 2000 || missing[paths[0]] || missing[paths[1]] {
+		t.Errorf("%d paths are missing, want the last 2000; %v", len(missing), err)
+	}
 }
 
 func TestRetentionOfBucket(t *testing.T) {

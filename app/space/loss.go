@@ -62,7 +62,7 @@ func (d deletion) details() *ask.Deletion {
 		add(l.Versions, true, "You lose "+human.Count(l.Versions.Count, "earlier version")+" of changed files",
 			"This computer has only the newest version, and %q can then no longer restore these (%s).")
 		add(l.Unchanged, false, "You lose the backup of "+human.Count(l.Unchanged.Count, "file"),
-			"They stay on this computer, but %q keeps no copy of them (%s).")
+			"They stay "+l.Unchanged.Place()+", but %q keeps no copy of them (%s).")
 
 		if l.Unknown {
 			parts.Losses = append(parts.Losses, ask.Loss{
@@ -73,8 +73,8 @@ func (d deletion) details() *ask.Deletion {
 		}
 		if !l.Any() {
 			parts.Notes = append(parts.Notes, describeLoss(l.target, l.Loss)...)
-		} else if l.OtherKey {
-			parts.Notes = append(parts.Notes, room.OtherKeyNote)
+		} else {
+			parts.Notes = append(parts.Notes, l.Notes()...)
 		}
 	}
 	parts.Notes = append(parts.Notes, d.notes...)
@@ -142,7 +142,7 @@ func briefLoss(l room.Loss) (warning, remark string) {
 	case l.Unknown:
 		return "may lose files", ""
 	case l.Unchanged.Count > 0:
-		return "", "The files stay on this computer."
+		return "", "The files stay " + l.Unchanged.Place() + "."
 	}
 	return "", "No file's content is lost."
 }

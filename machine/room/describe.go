@@ -8,8 +8,16 @@ import (
 	"coffer/internal/human"
 )
 
-// OtherKeyNote explains [Loss.OtherKey] to the user.
-const OtherKeyNote = "Backups with different keys cannot be compared, so the newer ones may have some of these files."
+// Notes returns the reasons why less may be lost than l lists.
+func (l Loss) Notes() (notes []string) {
+	if l.OtherKey {
+		notes = append(notes, "Backups with different keys cannot be compared, so the newer ones may have some of these files.")
+	}
+	if l.NoGateway {
+		notes = append(notes, "The S3 gateway does not answer, so its buckets may still have some of these files.")
+	}
+	return notes
+}
 
 // lostFiles is one part of a [Loss], with its description.
 type lostFiles struct {
@@ -23,9 +31,9 @@ func (l Loss) parts() (parts []lostFiles) {
 			parts = append(parts, lostFiles{files, fmt.Sprintf("%s %s (%s)", human.Count(files.Count, noun), rest, human.Size(files.Bytes))})
 		}
 	}
-	add(l.Gone, "file", "no longer on this computer")
+	add(l.Gone, "file", "no longer "+l.Gone.Place())
 	add(l.Versions, "earlier version", "of changed files")
-	add(l.Unchanged, "file", "still on this computer")
+	add(l.Unchanged, "file", "still "+l.Unchanged.Place())
 	return parts
 }
 
@@ -37,10 +45,7 @@ func (l Loss) Lines() (lines []string) {
 	if l.Unknown {
 		lines = append(lines, "• any files in the parts of these backups that cannot be read now")
 	}
-	if l.OtherKey {
-		lines = append(lines, OtherKeyNote)
-	}
-	return lines
+	return append(lines, l.Notes()...)
 }
 
 // Summary describes l in one sentence.
@@ -56,6 +61,17 @@ func (l Loss) Summary() string {
 		return "No file's content is lost."
 	}
 	return "You lose the backups of " + human.And(texts) + "."
+}
+
+// Place says where the originals of the files are or were.
+func (f Files) Place() string {
+	switch {
+	case !f.inBuckets:
+		return "on this computer"
+	case f.onDisk:
+		return "on this computer or in a bucket"
+	}
+	return "in a bucket"
 }
 
 // ListExamples lists the examples, with an ellipsis if there are more files.

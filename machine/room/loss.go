@@ -12,6 +12,7 @@ import (
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/backup/tree"
+	"coffer/internal/config"
 	"coffer/internal/subpath"
 	"coffer/machine"
 	"coffer/machine/catalog"
@@ -35,6 +36,9 @@ type Loss struct {
 	// OtherKey means that less may be lost. Content under an old key cannot be compared with that under the current
 	// key, so a file that was restored or copied in between counts as changed.
 	OtherKey bool `json:"other_key,omitempty"`
+
+	// NoGateway means that less may be lost, because the S3 gateway does not answer and its objects count as gone.
+	NoGateway bool `json:"no_gateway,omitempty"`
 }
 
 // Files summarizes a set of files.
@@ -45,6 +49,8 @@ type Files struct {
 
 	// SnapshotTimes has, for each example, the time of a snapshot that contains what is lost.
 	SnapshotTimes []time.Time `json:"-"`
+
+	onDisk, inBuckets bool // see [Files.Place]
 }
 
 // maxExamples limits [Files.Examples].
@@ -53,8 +59,8 @@ const maxExamples = 3
 // Any reports whether anything may be lost.
 func (l Loss) Any() bool { return l.Unknown || l.Gone.Count+l.Versions.Count+l.Unchanged.Count > 0 }
 
-// AssessLoss works out what t can no longer restore after d. It reads only directories, in the snapshots and on this machine,
-// and makes no guess about which version of a file is the good one.
+// AssessLoss works out what t can no longer restore after d. It reads only directories, in the snapshots, on this machine
+// and in its buckets, and makes no guess about which version of a file is the good one.
 //
 // Content is safe only in a snapshot that will stay and that belongs to this machine or to the one whose snapshots are
 // deleted. Expired and possibly forged snapshots, and checkpoints, therefore protect nothing.
@@ -63,7 +69,7 @@ func AssessLoss(ctx context.Context, t *machine.Target, d Deletion) (Loss, error
 	if err != nil {
 		return Loss{}, err
 	}
-	return all.assessLoss(ctx, d)
+	return all.assessLoss(ctx, t.Machine, d)
 }
 
 // AssessRemoval works out which files of this machine only t can restore. It also returns the names of the other targets
@@ -101,7 +107,7 @@ func AssessRemoval(ctx context.Context, t *machine.Target) (loss Loss, unread []
 	}
 
 	clear(a.oldKey) // the metadata is the same under every key
-	loss = a.loss()
+	loss = a.loss(ctx, t.Machine)
 	loss.Unknown = unknown
 	return loss, unread, nil
 }
@@ -234,7 +240,7 @@ func newAssessment() *assessment {
 	}
 }
 
-func (inv inventory) assessLoss(ctx context.Context, d Deletion) (Loss, error) {
+func (inv inventory) assessLoss(ctx context.Context, m *machine.Machine, d Deletion) (Loss, error) {
 	doomed := idsOf(d.Snapshots)
 	machineIDs := make(map[string]bool)
 	for _, s := range d.Snapshots {
@@ -277,7 +283,7 @@ func (inv inventory) assessLoss(ctx context.Context, d Deletion) (Loss, error) {
 		unknown = unknown || (err != nil && (doomed[s.ID] || d.Path != ""))
 	}
 
-	loss := a.loss()
+	loss := a.loss(ctx, m)
 	loss.Unknown = unknown
 	return loss, nil
 }
@@ -306,14 +312,27 @@ func (a *assessment) remove(path string, e *tree.Entry, in storedSnapshot) {
 	}
 }
 
-// loss compares the removed versions that no snapshot keeps with the files on this machine.
-func (a *assessment) loss() (l Loss) {
+// loss compares the removed versions that no snapshot keeps with the files on this machine and the objects in its buckets.
+func (a *assessment) loss(ctx context.Context, m *machine.Machine) (l Loss) {
 	for v := range a.oldKey {
 		if slices.ContainsFunc(a.removed[v], func(id fileStamp) bool { return a.rekeyed[id] }) {
 			a.kept[v.content] = true
 		}
 	}
 	maps.DeleteFunc(a.removed, func(v version, _ []fileStamp) bool { return a.kept[v.content] })
+
+	var paths []string
+	for v := range a.removed {
+		paths = append(paths, v.path)
+	}
+	objects, err := m.StatObjects(ctx, paths...)
+	l.NoGateway = err != nil
+	stat := func(path string) (tree.Entry, error) {
+		if e := objects[path]; e != nil {
+			return *e, nil
+		}
+		return osfs.Stat(path)
+	}
 
 	gone := make(lostPaths)
 	versions := make(lostPaths)
@@ -322,7 +341,7 @@ func (a *assessment) loss() (l Loss) {
 	changed := make(map[version]bool)
 	for v, saved := range a.removed {
 		l.OtherKey = l.OtherKey || a.oldKey[v]
-		now, err := osfs.Stat(v.path)
+		now, err := stat(v.path)
 		switch {
 		case err != nil || now.Type != tree.File || now.Size == 0:
 			changed[v] = false
@@ -347,10 +366,10 @@ func (a *assessment) loss() (l Loss) {
 		}
 	}
 
-	l.Gone = gone.summary()
-	l.Versions = versions.summary()
+	l.Gone = gone.summary(m.Settings)
+	l.Versions = versions.summary(m.Settings)
 	l.Versions.Count = earlier
-	l.Unchanged = unchanged.summary()
+	l.Unchanged = unchanged.summary(m.Settings)
 	return l
 }
 
@@ -371,15 +390,20 @@ func (l lostPaths) add(path string, bytes int64, saved time.Time) {
 	l[path] = p
 }
 
-func (l lostPaths) summary() Files {
+func (l lostPaths) summary(settings *config.Settings) Files {
 	largestFirst := func(a, b string) int { return cmp.Or(cmp.Compare(l[b].bytes, l[a].bytes), cmp.Compare(a, b)) }
 	paths := slices.SortedFunc(maps.Keys(l), largestFirst)
 	files := Files{Count: len(l), Examples: append([]string{}, paths[:min(len(paths), maxExamples)]...)}
 	for _, path := range files.Examples {
 		files.SnapshotTimes = append(files.SnapshotTimes, l[path].saved)
 	}
-	for _, p := range l {
+	for path, p := range l {
 		files.Bytes += p.bytes
+		if _, _, inBucket := settings.BucketAt(path); inBucket {
+			files.inBuckets = true
+		} else {
+			files.onDisk = true
+		}
 	}
 	return files
 }

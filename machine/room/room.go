@@ -100,7 +100,7 @@ func Analyze(ctx context.Context, t *machine.Target) (*Analysis, error) {
 	}
 	for i, c := range analysis.Choices {
 		if !c.Recommended() {
-			if analysis.Choices[i].Loss, err = all.assessLoss(ctx, c.Deletion); err != nil {
+			if analysis.Choices[i].Loss, err = all.assessLoss(ctx, t.Machine, c.Deletion); err != nil {
 				return nil, err
 			}
 		}

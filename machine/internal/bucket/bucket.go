@@ -93,19 +93,23 @@ func (s *Source) countChanges(ctx context.Context) (n int64, err error) {
 	return n, err
 }
 
-// describe fills e with the metadata of an object. The inode number is the hash of its version, so that a backup notices
-// when that changes.
+// describe fills e with the metadata of an object.
 func (s *Source) describe(v version, e *tree.Entry) {
-	e.Type = tree.File
+	v.describe(e)
 	e.Mode = 0o600
 	e.UID, e.GID = s.owner.uid, s.owner.gid
+}
+
+// describe makes e a file with the version v. The inode number is its hash, so that a backup notices when that changes.
+func (v version) describe(e *tree.Entry) {
+	e.Type = tree.File
 	e.Size = v.size
 	e.Mtime = tree.Time{Sec: v.modified}
 	e.Ctime = e.Mtime
 	e.Inode = v.hash
 }
 
-// versionOf is the inverse of [Source.describe].
+// versionOf is the inverse of [version.describe].
 func versionOf(e *tree.Entry) version {
 	return version{size: e.Size, modified: e.Mtime.Sec, hash: e.Inode}
 }
