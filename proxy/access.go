@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"errors"
 	"net/http"
 	"slices"
 	"strings"
@@ -50,6 +51,25 @@ func (k *AccessKey) MayUse(bucket string) bool {
 
 // owner returns the owner to report in S3 responses, which is always the client's own access key.
 func (k *AccessKey) owner() *s3.Owner { return &s3.Owner{ID: k.ID, DisplayName: k.ID} }
+
+// authenticateWithCurrentKeys is like [Endpoint.authenticate], but refuses a key only once the store is open. Until then, the
+// access keys may lack the changes of a previous gateway, and clients do not retry a 403.
+func (e *Endpoint) authenticateWithCurrentKeys(rq *request) error {
+	mayBeOutdated := e.config.Epoch != nil && !e.IsOpen()
+	err := e.authenticate(rq)
+	lacksRights := err != nil && rq.accessKey != nil
+	keyRefused := lacksRights || errors.Is(err, s3.ErrInvalidAccessKey) || errors.Is(err, s3.ErrSignatureMismatch)
+	if !mayBeOutdated || !keyRefused {
+		return err
+	}
+
+	// The fields of a form cannot be read again.
+	if !e.awaitOpeningForAnyone(rq.Context()) || rq.op.name == "PostObject" {
+		return e.openingResponse()
+	}
+	rq.accessKey = nil
+	return e.authenticate(rq)
+}
 
 // authenticate verifies the signature of a request, and the rights of its access key. It does not read the body, except
 // for the fields of an upload form.

@@ -132,6 +132,14 @@ func (e *Endpoint) isReady(ctx context.Context) bool {
 	return false
 }
 
+// awaitOpeningForAnyone is like [Endpoint.Ready] for a request that anyone may have sent, which therefore starts no more attempts
+// to open the store than a probe does.
+func (e *Endpoint) awaitOpeningForAnyone(ctx context.Context) bool {
+	mayWait := e.rebuild.Load() != nil || e.IsOpen()
+	e.openForProbe.Do(func() { mayWait = true })
+	return mayWait && e.Ready(ctx) == nil
+}
+
 // minioProbes maps the paths of MinIO's health probes, which "mc ready" and many Compose files use, to those of the gateway.
 var minioProbes = map[string]string{
 	"/minio/health/live":         serve.HealthyPath,

@@ -168,7 +168,7 @@ func (e *Endpoint) serve(w http.ResponseWriter, rq *request) error {
 	}
 
 	// Authenticate even a request without a route, so that its refusal is logged.
-	if err := cmp.Or(routeErr, e.authenticate(rq)); err != nil {
+	if err := cmp.Or(routeErr, e.authenticateWithCurrentKeys(rq)); err != nil {
 		return err
 	}
 

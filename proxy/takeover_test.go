@@ -109,3 +109,43 @@ func TestFailedTakeoverIsReported(t *testing.T) {
 	testfiles.Must(t, e.StoreError())
 	w.get("/bucket")
 }
+
+// A key that only the predecessor knew, or knew with other rights or another secret, gets an error that clients retry.
+func TestUnknownKeyDuringTakeover(t *testing.T) {
+	w := newBucket(t)
+	e := w.endpoint
+	e.stop()
+	current := e.config.Access
+	waitEnds := make(chan struct{})
+	e.config.Epoch = func(context.Context) (first, number uint64, err error) {
+		<-waitEnds
+		return 1, 1, nil
+	}
+	e.start()
+	e.openWait = time.Millisecond
+
+	put := testRequest{method: "PUT", path: "/bucket/key", body: []byte("x")}
+	outdated := [][]AccessKey{
+		nil,
+		{NewAccessKey(testAccess, "an older secret", nil, "")},
+		{NewAccessKey(testAccess, testSecret, []string{"other"}, "")},
+		{NewAccessKey(testAccess, testSecret, nil, "read")},
+	}
+	for _, keys := range outdated {
+		e.SetAccess(keys)
+		if a := w.do(put); a.status != 503 {
+			t.Errorf("status %d during the takeover: %s", a.status, a.body)
+		}
+	}
+	if a := w.unsigned("PUT", "/bucket/key", ""); a.status != 403 {
+		t.Errorf("status %d without a signature", a.status)
+	}
+
+	e.SetAccess(current)
+	close(waitEnds)
+	w.await(put, 200)
+	for _, keys := range outdated {
+		e.SetAccess(keys)
+		w.must(put, 403)
+	}
+}
