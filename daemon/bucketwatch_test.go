@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"coffer/backup"
 	"coffer/backup/report"
 	"coffer/internal/config"
 )
@@ -52,6 +53,31 @@ func TestBucketIsBackedUpAfterChanges(t *testing.T) {
 		if full := b.home.backupsOf(""); len(full) != 4 {
 			t.Errorf("after a day, full scans at %v", full)
 		}
+	})
+}
+
+// The restore of a deleted bucket starts its backups, which have to wait for it.
+func TestBusyBucketIsNoFailure(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		b := startFixture(t, state, nil, testBucket("app"))
+		advance(time.Hour)
+		b.home.set(func() { b.home.failure = backup.ErrBusy })
+		b.ObjectChanged("app", "key")
+		advance(20 * time.Minute)
+		if st, attempts := b.at(0), len(b.home.runs())-1; st.Failures > 0 || st.Error != "" || attempts < 2 || attempts > 5 {
+			t.Errorf("after %d attempts, the status is %+v", attempts, st)
+		}
+
+		restored := time.Now()
+		if b.at(0).Saved.After(restored.Add(-20 * time.Minute)) {
+			t.Error("the postponed backup counts as saved")
+		}
+		b.home.set(func() { b.home.failure = nil })
+		advance(20 * time.Minute)
+		if runs := b.home.runs(); runs[len(runs)-1].Before(restored) {
+			t.Error("the backup is not repeated")
+		}
+		wantHeadline(t, b, "ok", "Everything is backed up")
 	})
 }
 

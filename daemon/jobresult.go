@@ -12,12 +12,13 @@ import (
 	"coffer/backup/snapshot"
 	"coffer/internal/advice"
 	"coffer/internal/disk"
+	"coffer/internal/sleep"
 	"coffer/machine"
 	"coffer/upstream"
 )
 
 // finishRun records the result of a backup, schedules the next one, and returns the final event. An error counts as a
-// failure unless the backup was asked to stop or its target is offline.
+// failure unless the backup was asked to stop, its target is offline, or another process is backing up or restoring its source.
 func (j *job) finishRun(run *backupRun, snapshot *snapshot.Snapshot, result report.Report, err error) Event {
 	now := time.Now()
 	e := Event{Time: now, Folder: j.folder.config.Name, Target: j.target.config.Name, Took: now.Sub(run.startedAt)}
@@ -32,8 +33,15 @@ func (j *job) finishRun(run *backupRun, snapshot *snapshot.Snapshot, result repo
 
 	j.mu.Lock()
 	cause := run.stopReason
-	if cause == nil && errors.Is(err, disk.ErrNotMounted) {
+	isBusy := errors.Is(err, backup.ErrBusy)
+	if cause == nil && (isBusy || errors.Is(err, disk.ErrNotMounted)) {
 		cause = err
+	}
+	if isBusy {
+		j.retryAt = now.Add(sleep.Backoff(minRetryDelay, maxRetryDelay, j.postponed))
+		j.postponed++
+	} else {
+		j.postponed = 0
 	}
 	j.activeRun = nil
 	waiting := j.changes.pendingSince(run.startedAt)
