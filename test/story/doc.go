@@ -8,6 +8,7 @@
 //	gaps_test.go     the verbs and the oracles for what a backup could not read, or a new machine has not restored
 //	self_test.go     checks that the oracles notice a broken restore
 //	objects_test.go  the verbs and the oracle of the S3 gateway
+//	idle_test.go     what an idle gateway costs
 //	vault_test.go    the verbs and the oracles of passwords, cards and the vault
 //	sheet_test.go    the verbs and the oracles of the recovery sheet, which use the web front end
 //	newer_test.go    the verb and the oracle for the backups of a newer coffer

@@ -62,6 +62,8 @@ type simulation struct {
 	// sdCardGone is set if the disk at sdCard will never come back. Files in its place then count towards homeSize.
 	sdCardGone atomic.Bool
 
+	requests atomic.Int64 // to all disks
+
 	mu           sync.Mutex
 	booted       time.Time
 	host         string          // "": the first host name
@@ -343,11 +345,13 @@ func (s simulatedBackend) Open(ctx context.Context) error {
 }
 
 func (s simulatedBackend) Head(ctx context.Context, name string) (upstream.Info, error) {
+	s.sim.requests.Add(1)
 	s.awaitShare()
 	return s.Folder.Head(ctx, name)
 }
 
 func (s simulatedBackend) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+	s.sim.requests.Add(1)
 	s.awaitShare()
 	return s.Folder.Get(ctx, name, off, n)
 }
@@ -369,6 +373,7 @@ func (s simulatedBackend) admit(needsRoom bool) error {
 }
 
 func (s simulatedBackend) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+	s.sim.requests.Add(1)
 	s.awaitShare()
 	s.sim.writing.Lock()
 	defer s.sim.writing.Unlock()
@@ -408,6 +413,7 @@ func (s simulatedBackend) Put(ctx context.Context, name string, body io.Reader, 
 }
 
 func (s simulatedBackend) Delete(ctx context.Context, name string) error {
+	s.sim.requests.Add(1)
 	s.awaitShare()
 	err := s.admit(false)
 	if err != nil {
@@ -419,6 +425,7 @@ func (s simulatedBackend) Delete(ctx context.Context, name string) error {
 }
 
 func (s simulatedBackend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+	s.sim.requests.Add(1)
 	s.awaitShare()
 	return s.Folder.List(ctx, prefix, after, func(info upstream.Info) error {
 		s.sim.locked(func() { info.ModTime = s.sim.storedAt[path.Join(s.disk, info.Name)] })

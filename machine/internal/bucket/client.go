@@ -20,6 +20,7 @@ import (
 
 	"coffer/internal/action"
 	"coffer/internal/config"
+	"coffer/internal/env"
 	"coffer/internal/errhint"
 	"coffer/internal/secret"
 	"coffer/internal/serve"
@@ -102,11 +103,18 @@ func newClient(ctx context.Context, host, bucket string, options *minio.Options)
 	return &client{Client: api, transport: options.Transport, bucket: bucket, exists: exists}, nil
 }
 
+// Env replaces the network in a simulation; see package env.
+type Env interface {
+	Dial(ctx context.Context, address string) (net.Conn, error)
+}
+
 // newTransport returns a transport that checks the identity of the gateway: by its certificate, or on Linux by the
 // owner of its port.
 func newTransport(settings config.S3) *http.Transport {
 	transport := &http.Transport{DisableCompression: true, MaxIdleConnsPerHost: parallelism, IdleConnTimeout: time.Minute}
-	if settings.TLSCert != "" {
+	if e, simulated := env.As[Env](); simulated {
+		transport.DialContext = func(ctx context.Context, _, address string) (net.Conn, error) { return e.Dial(ctx, address) }
+	} else if settings.TLSCert != "" {
 		transport.TLSClientConfig = pinnedTLSConfig(settings.TLSCert)
 	} else if runtime.GOOS == "linux" {
 		transport.DialContext = dialSameUser
