@@ -137,6 +137,15 @@ func bucketExists(ctx context.Context, m *machine.Machine, name string) (bool, e
 // CreateBucket creates a bucket unless it exists, applies the choice of its backup, and reports whether it is backed up now.
 // It uses the access key of the same name, which proves that the key works.
 func CreateBucket(ctx context.Context, s *op.Session, m *machine.Machine, name string, backup BackupChoice) (bool, error) {
+	// After a takeover, the choice of the previous computer must be in the settings before this one changes it.
+	if err := sources.StoreBucketChoice(ctx, s, m, name); err != nil {
+		return false, err
+	}
+	m, err := s.OpenToWrite()
+	if err != nil {
+		return false, err
+	}
+
 	// The service starts the backups of a new bucket unless they have been declined before.
 	if backup == BackupOff {
 		if err := SetBackup(ctx, s, m, name, false); err != nil {
@@ -159,14 +168,14 @@ func CreateBucket(ctx context.Context, s *op.Session, m *machine.Machine, name s
 	if backup == BackupOn || (backup == BackupUnlessDeclined && !m.Settings.DeclinesBucket(name)) {
 		return true, SetBackup(ctx, s, m, name, true)
 	}
-	return m.Settings.BacksUpBucket(name), nil
+	return m.Settings.BacksUpBucket(name), sources.StoreBucketChoice(ctx, s, m, name)
 }
 
 // SetBackup records whether a bucket is backed up. The existing backups are kept in either case.
 func SetBackup(ctx context.Context, s *op.Session, m *machine.Machine, name string, on bool) error {
 	backedUp := m.Settings.BacksUpBucket(name)
 	if m.Settings.HasBucketChoice(name) && on == backedUp {
-		return nil
+		return sources.StoreBucketChoice(ctx, s, m, name)
 	}
 	if backedUp {
 		var err error
@@ -181,7 +190,10 @@ func SetBackup(ctx context.Context, s *op.Session, m *machine.Machine, name stri
 	if err := config.Edit(s.ConfigFile, func(cfg *config.Settings) { cfg.SetBucketBackup(name, on) }); err != nil {
 		return err
 	}
-	return s.ReloadService(ctx, m.Settings)
+	if err := s.ReloadService(ctx, m.Settings); err != nil {
+		return err
+	}
+	return sources.StoreBucketChoice(ctx, s, m, name)
 }
 
 // bucketKey returns the access key that belongs to a bucket.

@@ -1,6 +1,8 @@
 package gateway_test
 
 import (
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -8,8 +10,11 @@ import (
 
 	"coffer/app/cli"
 	"coffer/app/gateway"
+	"coffer/daemon/service"
 	"coffer/internal/config"
 	"coffer/test/clitest"
+	"coffer/test/need"
+	"coffer/test/testuser"
 )
 
 // Only a flag changes whether an existing bucket is backed up.
@@ -30,6 +35,38 @@ func TestBackupIsAChoice(t *testing.T) {
 			t.Errorf("after coffer %s, backed up = %v", step.args, got)
 		}
 	}
+}
+
+// A computer that takes the gateway over follows the last choices, although no backup has them.
+func TestSuccessorAdoptsBackupChoices(t *testing.T) {
+	need.Slow(t)
+	p, _ := clitest.WithGateway(t, "--retention", "7d")
+	p.Coffer(cli.ExitOK, "s3", "add", "cache")
+	p.Coffer(cli.ExitOK, "s3", "add", "photos", "--no-backup")
+	stopService := func() { p.Check(service.NewClient(p.Open().Settings.Control).Stop(t.Context())) }
+	const file = ".config/coffer/coffer.toml"
+	outdated, err := os.ReadFile(p.Path(file))
+	p.Check(err)
+
+	p.Coffer(cli.ExitOK, "s3", "add", "app", "--retention", "1y")
+	p.Coffer(cli.ExitOK, "s3", "add", "photos", "--backup")
+	p.Coffer(cli.ExitOK, "remove", "/s3/cache")
+	stopService()
+
+	p.Check(os.WriteFile(p.Path(file), outdated, 0o600))
+	p.Check(os.RemoveAll(filepath.Join(p.Open().Settings.StateDir, "s3")))
+	p.StartService()
+	testuser.Eventually(t, "the last choices", func() bool {
+		s := p.Settings()
+		return s.DeclinesBucket("cache") && s.BacksUpBucket("photos") && s.Policies().For("/s3/app").Daily == 365
+	})
+
+	// From now on its own settings decide, even if they change while it is not running.
+	p.Coffer(cli.ExitOK, "s3", "add", "cache")
+	stopService()
+	p.Check(config.Edit(p.Path(file), func(s *config.Settings) { s.SetBucketBackup("cache", true) }))
+	p.StartService()
+	p.WantOutput("Its changes are backed up", cli.ExitOK, "s3", "add", "cache")
 }
 
 // withClientKey returns a user with a gateway, and a client's view of the bucket "films", which does not exist yet. The client's

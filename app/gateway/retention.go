@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"coffer/app/op"
+	"coffer/app/sources"
 	"coffer/backup/snapshot"
 	"coffer/daemon/service/endpoint"
 	"coffer/internal/action"
@@ -13,8 +14,8 @@ import (
 	"coffer/machine"
 )
 
-// The retention policy of a bucket's backups is in the settings, like a folder's. The choice is also stored with the bucket on
-// its target, from where a computer that takes the gateway over with other settings adopts it.
+// The retention policy of a bucket's backups is in the settings, like a folder's. The bucket's options also have the last
+// one that a command has set, so that it applies again if the backups are turned off and on.
 
 // AddBucketWithRetention is [AddBucket], and also sets the retention policy of the bucket's backups to retention, in the form
 // of [config.ParseKeep]. If that is empty, a bucket whose backups start now gets the policy that is stored with it.
@@ -95,6 +96,9 @@ func setRetention(ctx context.Context, s *op.Session, m *machine.Machine, name, 
 		return nil, err
 	}
 	if err := s.ReloadService(ctx, m.Settings); err != nil {
+		return nil, err
+	}
+	if err := sources.StoreBucketChoice(ctx, s, m, name); err != nil {
 		return nil, err
 	}
 	return s.OpenToWrite()

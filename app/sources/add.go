@@ -379,5 +379,8 @@ func Remove(ctx context.Context, s *op.Session, m *machine.Machine, path string)
 				advice.Do("To rewind it", action.RestoreExact.For(config.FolderName(f.Path), alert.Before.ID)))
 		}
 	}
+	if f.Bucket != "" {
+		return StoreBucketChoice(ctx, s, m, f.Bucket)
+	}
 	return nil
 }

@@ -105,6 +105,13 @@ func (c *Client) SyncKeys(ctx context.Context) (endpoint.KeysResult, error) {
 	return call[endpoint.KeysResult](ctx, c, testTimeout, "/keys", request{})
 }
 
+// SyncBackupChoice has the service store on the S3 gateway's target whether and how a bucket is backed up. The settings may
+// change, because it first adopts what another computer has stored.
+func (c *Client) SyncBackupChoice(ctx context.Context, bucket string) error {
+	_, err := call[struct{}](ctx, c, testTimeout, "/backup-choice", request{Bucket: bucket})
+	return err
+}
+
 // RemoveBucket deletes a bucket of the S3 gateway with all its objects.
 func (c *Client) RemoveBucket(ctx context.Context, q endpoint.RemoveRequest) error {
 	_, err := call[struct{}](ctx, c, math.MaxInt64, "/remove-bucket", request{Remove: q})

@@ -98,6 +98,8 @@ func (s *service) control(w http.ResponseWriter, r *http.Request) {
 		response, err = s.s3.Options(ctx, q.Bucket)
 	case "/change-options":
 		response, err = struct{}{}, s.s3.ChangeOptions(ctx, q.Options)
+	case "/backup-choice":
+		response, err = struct{}{}, s.s3.SyncBackupChoice(ctx, q.Bucket)
 	case "/keys":
 		response, err = s.s3.SyncKeys(ctx)
 	case "/remove-bucket":

@@ -32,6 +32,34 @@ func (s *Store) SetBucketOptions(ctx context.Context, name string, old, next Buc
 	})
 }
 
+// BackupChoice says whether and how the owner backs up a bucket.
+type BackupChoice = index.BackupChoice
+
+// BackupChoices returns the choice for each bucket.
+func (s *Store) BackupChoices() (map[string]BackupChoice, error) {
+	choices := make(map[string]BackupChoice)
+	err := s.Buckets(func(name string, b *index.Bucket) bool {
+		choices[name] = b.Backup
+		return true
+	})
+	return choices, err
+}
+
+// SetBackupChoice stores the choice for a bucket in the backend. It does nothing if the bucket does not exist.
+func (s *Store) SetBackupChoice(ctx context.Context, name string, c BackupChoice) error {
+	return s.withBucket(ctx, name, func(loc location, b *index.Bucket) error {
+		if b == nil {
+			return nil
+		}
+		b.Backup = c
+		return s.putBucket(ctx, loc, b)
+	})
+}
+
+// HasCompared reports whether a comparison has completed. Until then, the backend may have newer settings of a bucket, which a
+// change would overwrite.
+func (s *Store) HasCompared() bool { return s.compared.Load() }
+
 // resetGrants ends all grants of public reads in b, and prepares it for new ones if they are allowed.
 func resetGrants(b *index.Bucket, allowed bool) {
 	b.Policy = nil

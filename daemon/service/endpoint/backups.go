@@ -12,6 +12,7 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/internal/problem"
+	"coffer/machine"
 )
 
 // followBucket starts the backups of a bucket that a client has created, and ends those of one that it has deleted. If that
@@ -29,6 +30,9 @@ func (runner *Runner) followBucket(name string, exists bool) {
 // reportChange passes a change on to the backups. The opening of the first store is none, because no backup of this process can
 // have read a bucket before it.
 func (runner *Runner) reportChange(bucket, key string) {
+	if key == "" {
+		runner.choices.wake()
+	}
 	if bucket != "" || runner.hasOpened.Swap(true) {
 		runner.service.ObjectChanged(bucket, key)
 	}
@@ -56,14 +60,10 @@ func (runner *Runner) startBackups(bucket string) error {
 	return runner.service.Reload()
 }
 
-// endBackups removes a deleted bucket from the sources, which keeps its snapshots. A source with a ransomware alert stays,
-// because removing it would close the alert, and so let an attacker's client make the clean snapshots expire.
+// endBackups removes a deleted bucket from the sources, which keeps its snapshots.
 func (runner *Runner) endBackups(bucket string) error {
 	m := runner.service.Machine()
-	alerts := m.Alerts()
-	hasEnded := func(f config.Folder) bool {
-		return f.Bucket == bucket && !slices.ContainsFunc(alerts, func(a change.Alert) bool { return a.Source == f.Name })
-	}
+	hasEnded := func(f config.Folder) bool { return f.Bucket == bucket && !hasAlert(m, f) }
 	if !slices.ContainsFunc(m.Settings.Folders, hasEnded) {
 		return nil
 	}
@@ -72,6 +72,12 @@ func (runner *Runner) endBackups(bucket string) error {
 		return err
 	}
 	return runner.service.Reload()
+}
+
+// hasAlert reports whether f has a ransomware alert. Only the user removes such a source, because that closes the alert, and so
+// lets the clean snapshots expire.
+func hasAlert(m *machine.Machine, f config.Folder) bool {
+	return slices.ContainsFunc(m.Alerts(), func(a change.Alert) bool { return a.Source == f.Name })
 }
 
 // UndecidedBuckets returns a problem for each bucket with objects whose backup the settings neither contain nor decline. Such

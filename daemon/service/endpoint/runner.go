@@ -4,7 +4,7 @@
 // The objects live at a location, which is one key's repository on one target (keys.go, location.go). An ownership
 // record stored there, the claim, identifies the only process that may write, and an [Owner] acquires and confirms it
 // (owner.go). The [Runner] serves the gateway as configured (runner.go), reports on it (health.go, certificate.go, check.go),
-// keeps track of which buckets are backed up (backups.go), keeps the access keys on the target (access.go),
+// keeps track of which buckets are backed up (backups.go, choices.go), keeps the access keys on the target (access.go),
 // and moves the objects to another location on request (move.go).
 package endpoint
 
@@ -52,6 +52,7 @@ type Runner struct {
 	log     *zap.Logger
 	mover   *mover
 	access  *keyKeeper
+	choices *choiceKeeper
 
 	hasOpened atomic.Bool // a store has been opened
 
@@ -135,7 +136,9 @@ func (runner *Runner) epoch(e *instance) objects.Epoch {
 		first, number, err = e.owner.Epoch(ctx)
 		if number != 0 {
 			if failed := runner.access.adopt(ctx, e, first); failed != nil {
-				first, number, err = 0, 0, failed
+				first = 0
+				number = 0
+				err = failed
 			}
 		}
 
@@ -195,6 +198,7 @@ func NewRunner(s Service, m *machine.Machine, reg prometheus.Registerer) *Runner
 	runner := &Runner{service: s, log: m.Log.Named("s3"), stopServing: func() {}}
 	runner.mover = newMover(runner)
 	runner.access = newKeyKeeper(runner)
+	runner.choices = newChoiceKeeper(runner)
 	runner.metrics.Registerer = telemetry.Prefix(reg, "s3")
 	runner.Reload(m)
 	runner.metrics.MustRegister(collector{runner})
@@ -207,6 +211,7 @@ func NewRunner(s Service, m *machine.Machine, reg prometheus.Registerer) *Runner
 func (runner *Runner) Reload(m *machine.Machine) {
 	runner.access.reload(m)
 	defer runner.access.wake()
+	defer runner.choices.wake()
 
 	runner.mu.Lock()
 	defer runner.mu.Unlock()
@@ -342,13 +347,14 @@ func (runner *Runner) serve(ctx context.Context, e *instance) error {
 			return nil
 		}
 
-		// The mover and the expirer must end before the store is closed.
+		// The mover and the other tasks must end before the store is closed.
 		moving, stop := context.WithCancel(ctx)
 		var mover sync.WaitGroup
 		defer mover.Wait()
 		defer stop()
 		mover.Go(func() { runner.mover.run(moving, e) })
 		mover.Go(func() { e.expirer.Run(moving) })
+		mover.Go(func() { runner.choices.run(moving, e) })
 
 		l := runner.service.Listen(ctx, e.settings.Listen, e.health.recordPort)
 		if l == nil {

@@ -22,6 +22,16 @@ type Bucket struct {
 	// that withdrawing the permission ends them all without a write to any object.
 	GrantID string `cbor:"10,keyasint,omitempty"`
 	Policy  []byte `cbor:"11,keyasint,omitempty"` // the bucket policy, as a client has sent it
+
+	Backup BackupChoice `cbor:"12,keyasint,omitzero"`
+}
+
+// BackupChoice says whether and how the owner backs up a bucket, for the next machine that serves it. The zero value says nothing.
+type BackupChoice struct {
+	Writer string `cbor:"1,keyasint,omitempty"` // a random ID of the machine that has stored it
+	Time   int64  `cbor:"2,keyasint,omitempty"` // ns since 1970
+	On     bool   `cbor:"3,keyasint,omitempty"`
+	Keep   string `cbor:"4,keyasint,omitempty"` // the bucket's own retention policy, in JSON
 }
 
 // BucketOptions are the settings of a bucket that its owner chooses, and that no S3 client can change. The zero value is the default.
