@@ -264,6 +264,12 @@ def check_endpoint_additions(target, keys):
     equal({key for key in rows if rows[key] > tombstones[key]}, {b"lost", b"parts", b"plain", b"tagged"})
 
 
+def check_access_keys():
+    vectors = json.loads((SOURCE / "proxy/testdata/vectors4.json").read_bytes())
+    keys = reader.Keys(base64.b64decode(vectors["key"]), vectors["id"])
+    equal(reader.valid_access_keys(ListedTarget(vectors["objects"]), keys), sorted(vectors["current"]))
+
+
 def parity_record(span):
     """Returns the record of a span. The reader needs no parity, so this only checks the specification."""
     powers = [1]
@@ -320,6 +326,7 @@ def main():
     check_versions()
     check_endpoint("vectors2.json")
     check_endpoint_additions(*check_endpoint("vectors3.json"))
+    check_access_keys()
 
     if reader.problems:
         sys.exit(1)
