@@ -25,6 +25,7 @@ func TestPathsInBuckets(t *testing.T) {
 	p.WantOutput("/s3/app is already backed up", cli.ExitUsage, "add", "/s3/app/anna")
 	p.WantOutput("coffer s3 add other --backup", cli.ExitUsage, "add", "/s3/other")
 	p.WantOutput("coffer s3 add other --backup", cli.ExitUsage, "backup", "/s3/other")
+	p.WantOutput(`the bucket "other" is not backed up`, cli.ExitUsage, "exclude", "/s3/other/tmp")
 
 	for _, path := range []string{"/s3/app", "/s3/app/" + long, "/s3/app/" + long + "/" + long + ".pdf"} {
 		to := t.TempDir()

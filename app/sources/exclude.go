@@ -58,6 +58,8 @@ func ChangeExclusions(
 	edit := addPatterns
 	if undo {
 		edit = removePatterns
+	} else if err := refuseOtherBuckets(m.Settings, reader, patterns); err != nil {
+		return nil, err
 	}
 	edits, err := edit(ctx, s, reader, patterns)
 	if err != nil {
@@ -76,6 +78,18 @@ func ChangeExclusions(
 		return nil, err
 	}
 	return folders, s.ReloadService(ctx, m.Settings)
+}
+
+// refuseOtherBuckets fails for a path in a bucket that is not backed up, which would otherwise become a pattern of the folders.
+func refuseOtherBuckets(settings *config.Settings, reader patternReader, typed []string) error {
+	for _, text := range typed {
+		f, _, inBucket := settings.BucketAt(text)
+		isInFolder := slices.ContainsFunc(reader.folders, func(folder config.Folder) bool { return reader.isName(folder, config.BucketsDir) })
+		if inBucket && !settings.BacksUpBucket(f.Bucket) && !isInFolder {
+			return op.Usagef(`"%s" would have no effect: the bucket %q is not backed up`, text, f.Bucket)
+		}
+	}
+	return nil
 }
 
 // patternEdit is a change to the patterns of one folder.
