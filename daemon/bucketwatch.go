@@ -1,12 +1,15 @@
 package daemon
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // The S3 gateway runs in this process and reports every change, so a bucket is watched like a folder. Its changed keys are not
 // debounced one by one, because a snapshot with only some of them would show a state that the bucket has never had. One partial
 // scan saves them all, MaxWait after the first. A bucket without changes costs nothing until its next full scan.
 
-// idleScansPerDay limits the full scans of unchanged buckets for each target, each of which costs about 20 requests.
+// idleScansPerDay limits the full scans of unchanged buckets for each target, each of which costs about 40 requests.
 const idleScansPerDay = 10
 
 // watchesBucket reports whether f is a bucket whose changes the gateway reports.
@@ -40,27 +43,38 @@ func (j *job) changedMeanwhile() int64 {
 
 // scanInterval returns the longest time until the next full scan after a successful backup, and whether that backup plans one
 // at all. full says that it was a full scan itself, and complete that it could read everything.
-func (f *folder) scanInterval(full, complete bool) (_ time.Duration, plans bool) {
+func (f *folder) scanInterval(now time.Time, full, complete bool) (_ time.Duration, plans bool) {
 	const day = 24 * time.Hour
 	interval := time.Duration(f.config.Scan)
 	switch {
 	case !f.watchesBucket():
-		return interval, full
+		return jitter(interval, 10), full
 	case !complete:
 		// No event tells when an object can be read again.
-		return min(interval, time.Duration(f.config.MaxWait)), true
+		return jitter(min(interval, time.Duration(f.config.MaxWait)), 10), true
 	case !full || interval < day:
-		return interval, true
+		return jitter(interval, 10), true
 	}
 
-	// Many buckets take turns. One that changes makes a partial backup, which brings its full scan forward.
-	buckets := 0
+	var buckets []string
 	for _, other := range f.daemon.current.Load().folders {
 		if other.watchesBucket() {
-			buckets++
+			buckets = append(buckets, other.config.Name)
 		}
 	}
-	return max(interval, day*time.Duration(buckets)/idleScansPerDay), true
+	const turn = day / idleScansPerDay
+	round := turn * time.Duration(len(buckets))
+	if round <= interval {
+		return jitter(interval, 10), true
+	}
+
+	// Many buckets take turns at fixed times, because a restart scans them all at once and would keep them in step. One that
+	// changes makes a partial backup, which brings its full scan forward.
+	slices.Sort(buckets)
+	place, _ := slices.BinarySearch(buckets, f.config.Name)
+	offset := turn * time.Duration(place)
+	earliest := now.Add(turn / 2)
+	return earliest.Add(-offset).Truncate(round).Add(offset + round).Sub(now), true
 }
 
 // confirmUnchanged renews the time of a bucket's last backup every MaxWait for as long as the bucket has not changed, just as

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"fmt"
+	"path"
 	"slices"
 	"testing"
 	"time"
@@ -84,22 +85,36 @@ func TestBusyBucketIsNoFailure(t *testing.T) {
 func TestIdleBucketsTakeTurns(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
 		var buckets []folderPlan
-		for i := range 2 * idleScansPerDay {
+		for i := range 3 * idleScansPerDay {
 			buckets = append(buckets, testBucket(fmt.Sprint(i)))
 		}
 		b := startFixture(t, state, nil, buckets...)
-		advance(time.Hour)
-		atStart := len(b.home.backupsOf("")) // the first backups compete for slots, so some may have run twice
-		b.ObjectChanged("0", "key")
+		advance(2 * time.Hour)
+		scans := len(b.home.backupsOf(""))
+		runs := len(b.home.runs())
 
-		advance(30 * time.Hour)
-		wantHeadline(t, b, "ok", "Everything is backed up")
-		if scans := len(b.home.backupsOf("")) - atStart; scans != 1 {
-			t.Errorf("%d full scans, want one of the bucket that has changed", scans)
+		for day := range 3 {
+			advance(24 * time.Hour)
+			total := len(b.home.backupsOf(""))
+			if total-scans != idleScansPerDay {
+				t.Errorf("%d full scans on day %d", total-scans, day)
+			}
+			scans = total
 		}
-		advance(24 * time.Hour)
-		if scans := len(b.home.backupsOf("")) - atStart; scans < len(buckets) {
-			t.Errorf("only %d full scans in two days", scans)
+		wantHeadline(t, b, "ok", "Everything is backed up")
+		var scanned []string
+		b.home.set(func() { scanned = slices.Clone(b.home.folders[runs:]) })
+		if distinct := slices.Compact(slices.Sorted(slices.Values(scanned))); len(distinct) != len(buckets) {
+			t.Errorf("only %q have had their turn", distinct)
+		}
+
+		// A bucket that changes does not wait for its next turn.
+		last := scanned[len(scanned)-1]
+		b.ObjectChanged(path.Base(last), "key")
+		advance(30 * time.Hour)
+		b.home.set(func() { scanned = slices.Clone(b.home.folders[runs+len(scanned):]) })
+		if own := slices.DeleteFunc(scanned, func(name string) bool { return name != last }); len(own) != 2 {
+			t.Errorf("%d backups of the changed bucket, want a partial and a full one", len(own))
 		}
 	})
 }

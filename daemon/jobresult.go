@@ -71,8 +71,8 @@ func (j *job) finishRun(run *backupRun, snapshot *snapshot.Snapshot, result repo
 		j.record.Clock = new(run.clock)
 		j.record.MountPoint = mountPoint
 
-		if interval, plans := j.folder.scanInterval(run.touched == nil, len(result.Failed) == 0); plans {
-			j.scanAt = earliest(j.scanAt, now.Add(jitter(interval, 10)))
+		if interval, plans := j.folder.scanInterval(now, run.touched == nil, len(result.Failed) == 0); plans {
+			j.scanAt = earliest(j.scanAt, now.Add(interval))
 		}
 
 	case cause != nil:

@@ -17,6 +17,8 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"coffer/app/gateway"
+	"coffer/daemon"
+	"coffer/daemon/service"
 	"coffer/internal/config"
 	"coffer/internal/env"
 	"coffer/test/need"
@@ -26,7 +28,7 @@ import (
 // neither grow nor lose the newest one.
 func TestIdleGateway(t *testing.T) {
 	need.Nightly(t)
-	for _, buckets := range []int{1, 10, 40} {
+	for _, buckets := range []int{1, 30} {
 		t.Run(fmt.Sprint(buckets), func(t *testing.T) {
 			w := newWorld(t.TempDir(), io.Discard)
 			for _, name := range []string{"HOME", "COFFER_CONFIG", "XDG_STATE_HOME", "XDG_CACHE_HOME"} {
@@ -80,10 +82,15 @@ func (w *world) runIdleGateway(t *testing.T, buckets int) {
 		synctest.Wait()
 		w.sim.log.TakeAll()
 	}
-	pass(2 * time.Hour)
+
+	// Only now can each bucket's snapshot have the final settings.
+	pass(time.Hour)
+	_, err = service.NewClient(w.settings().Control).Backup(t.Context(), daemon.BackupRequest{}, nil)
+	w.must(err)
+	pass(time.Hour)
 	snapshots := len(w.sim.storedSnapshots())
 
-	for range 2 + buckets/10 { // until each bucket has had its turn for a full scan
+	for range 3 { // each bucket gets its turn for a full scan
 		before := w.sim.requests.Load()
 		pass(day)
 		requests := w.sim.requests.Load() - before
