@@ -10,7 +10,7 @@ import (
 // scan saves them all, MaxWait after the first. A bucket without changes costs nothing until its next full scan.
 
 // idleScansPerDay limits the full scans of unchanged buckets for each target, each of which costs about 40 requests.
-const idleScansPerDay = 10
+const idleScansPerDay = 8
 
 // watchesBucket reports whether f is a bucket whose changes the gateway reports.
 func (f *folder) watchesBucket() bool { return f.config.Bucket != "" && !f.config.ScanOnly }

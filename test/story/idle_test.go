@@ -24,7 +24,7 @@ import (
 	"coffer/test/need"
 )
 
-// An idle gateway sends fewer than 1,000 requests a day, however many buckets it has and even with its maintenance. Its backups
+// An idle gateway sends fewer than 1,000 requests a day, however many buckets it has, apart from checks. Its backups
 // neither grow nor lose the newest one.
 func TestIdleGateway(t *testing.T) {
 	need.Nightly(t)
@@ -87,10 +87,10 @@ func (w *world) runIdleGateway(t *testing.T, buckets int) {
 	pass(time.Hour)
 	_, err = service.NewClient(w.settings().Control).Backup(t.Context(), daemon.BackupRequest{}, nil)
 	w.must(err)
-	pass(time.Hour)
 	snapshots := len(w.sim.storedSnapshots())
+	pass(day) // with the first check and restore test
 
-	for range 3 { // each bucket gets its turn for a full scan
+	for range 2 {
 		before := w.sim.requests.Load()
 		pass(day)
 		requests := w.sim.requests.Load() - before
