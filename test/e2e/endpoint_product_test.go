@@ -268,7 +268,7 @@ func TestContainerWithUnmountedDisk(t *testing.T) {
 	m.wantRun(2, []string{"needs an empty volume"}, "container", "--empty", m.Path("objects"))
 }
 
-// A restart of the container never turns its bucket's backup on again, and a bucket without one survives a lost volume.
+// A restart of the container never turns its bucket's backup on again, and neither does a lost volume.
 func TestContainerWithoutBackup(t *testing.T) {
 	need.Slow(t)
 	need.Mounts(t)
@@ -290,7 +290,9 @@ func TestContainerWithoutBackup(t *testing.T) {
 	m.Must("coffer", "container", "--empty", m.Path("objects"))
 	run("COFFER_NO_BACKUP=true", "It is not backed up", "status")
 	m.Sh("rm -r volume; mkdir volume")
-	run("", "COFFER_NO_BACKUP=true leaves it out", "remove", "/s3/photos")
+	run("", "It is not backed up", "status")
+	must(t, config.Edit(m.Path("volume/coffer.toml"), func(s *config.Settings) { s.S3.NoBackup = nil }))
+	run("COFFER_NO_BACKUP=false", "COFFER_NO_BACKUP=true leaves it out", "remove", "/s3/photos")
 	run("", "It is not backed up", "status")
 	run("COFFER_NO_BACKUP=false", "It is not backed up", "status")
 	m.Append("volume/coffer.toml", "\n[[folder]]\nbucket = 'photos'\n")
