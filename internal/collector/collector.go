@@ -25,7 +25,7 @@ const (
 // Tune arranges for the GC percentage to be adjusted after every collection, unless GOGC is set. Unless GOMEMLIMIT is
 // set, it also makes the collector work harder before the machine runs out of memory. Call it once, from main.
 func Tune() {
-	early.Release()
+	early.Ballast = nil
 	if total := machineMemory(); total > 0 && os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(total / 3 * 2) // the rest is for the program's code and the system
 	}

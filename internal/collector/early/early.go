@@ -5,8 +5,5 @@
 // debug.SetGCPercent, so it uses a ballast: the runtime collects at once, while that is cheap, and then lets the heap double.
 package early
 
-// ballast is never written, so it takes no physical memory. It is global so that the compiler keeps the allocation.
-var ballast = make([]byte, 16<<20)
-
-// Release lets the next collection free the ballast.
-func Release() { ballast = nil }
+// Ballast is never written, so it takes no physical memory. Setting it to nil lets the next collection free it.
+var Ballast = make([]byte, 16<<20)
