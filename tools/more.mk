@@ -41,10 +41,11 @@ UNOPTIMIZED := GOFLAGS="$(GOFLAGS) '-gcflags=all=-N -l -dwarf=false'"
 
 # "make check" lints the files that Linux builds, and type-checks all code and tests for Windows. That leaves these packages.
 WITH_OTHER_FILES = $(shell go list -f '{{if .IgnoredGoFiles}}{{.Dir}}{{end}}' ./...)
+ON_WINDOWS = $(shell GOOS=windows CGO_ENABLED=0 go list -f '{{if .GoFiles}}{{.Dir}}{{end}}' ./...)
 
 .PHONY: cross-windows
 cross-windows: $(TOOLS)/golangci-lint ## lint the code for Windows
-	@GOOS=windows GOGC=400 $(UNOPTIMIZED) $(CROSS_LINT) --tests=false $(WITH_OTHER_FILES)
+	@GOOS=windows GOGC=400 $(UNOPTIMIZED) $(CROSS_LINT) --tests=false $(filter $(ON_WINDOWS),$(WITH_OTHER_FILES))
 
 .PHONY: cross
 cross: cross-windows ## also build for the other systems, and lint for macOS and WebAssembly
