@@ -30,15 +30,20 @@ type verified struct {
 	check func(context.Context, upstream.Backend) error
 
 	// last is the time of the last success, in Unix nanoseconds, because the monotonic clock stops during sleep.
-	last atomic.Int64
+	last     atomic.Int64
+	renewing atomic.Bool // a caller is repeating a check that is still valid
 }
 
-// ensureVerified checks that the backend is still the expected target, unless that was checked very recently.
+// ensureVerified checks that the backend is still the expected target, unless that was checked very recently. One caller
+// renews the result early, because all concurrent writes would otherwise send a request of their own when it expires.
 func (v *verified) ensureVerified(ctx context.Context) error {
 	now := time.Now().UnixNano()
 	age := time.Duration(now - v.last.Load())
 	if age >= 0 && age < verifiedFor {
-		return nil
+		if age < verifiedFor/2 || v.renewing.Swap(true) {
+			return nil
+		}
+		defer v.renewing.Store(false)
 	}
 
 	if err := v.check(ctx, v.Backend); err != nil {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -61,6 +63,35 @@ func TestTargetIsVerifiedAfterSlowWrite(t *testing.T) {
 		})
 		if err := put(t.Context(), b, strings.NewReader("x")); !errors.Is(err, upstream.ErrOtherTarget) {
 			t.Errorf("got %v", err)
+		}
+	})
+}
+
+func TestBusyWritersShareVerifications(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const roundTrip, periods = 100 * time.Millisecond, 4
+		var checks atomic.Int64
+		b := verify(openBackend{testbackend.New()}, func(context.Context, upstream.Backend) error {
+			checks.Add(1)
+			time.Sleep(roundTrip)
+			return nil
+		})
+		testfiles.Must(t, b.Delete(t.Context(), "object"))
+
+		var writers sync.WaitGroup
+		for range 20 {
+			writers.Go(func() {
+				for range periods * verifiedFor / roundTrip {
+					time.Sleep(roundTrip)
+					if err := b.Delete(t.Context(), "object"); err != nil {
+						t.Error(err)
+					}
+				}
+			})
+		}
+		writers.Wait()
+		if n := checks.Load(); n < periods || n > 3*periods {
+			t.Errorf("%d checks in %d periods", n, periods)
 		}
 	})
 }
