@@ -64,7 +64,10 @@ func (s *Store) inEpoch(ctx context.Context, do func(context.Context) error) err
 
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	go s.watchEpoch(ctx, cancel)
+
+	// Most requests end before the first check is due, and so need no goroutine.
+	watch := time.AfterFunc(s.epoch.interval, func() { s.watchEpoch(ctx, cancel) })
+	defer watch.Stop()
 
 	err := do(ctx)
 	if cause := context.Cause(ctx); err != nil && errors.Is(cause, ErrEpochEnded) {
@@ -78,14 +81,13 @@ func (s *Store) watchEpoch(ctx context.Context, cancel context.CancelCauseFunc) 
 	tick := time.NewTicker(s.epoch.interval)
 	defer tick.Stop()
 
-	for {
+	for ctx.Err() == nil {
+		if err := s.CheckEpoch(ctx); errors.Is(err, ErrEpochEnded) {
+			cancel(err)
+		}
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			return
-		}
-		if err := s.CheckEpoch(ctx); errors.Is(err, ErrEpochEnded) {
-			cancel(err)
 		}
 	}
 }

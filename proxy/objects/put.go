@@ -120,8 +120,8 @@ func (s *Store) Put(ctx context.Context, w *Write, body Body) (*index.Object, er
 // putSmall encrypts and verifies the whole body in memory, and only then locks the key and sends it in a single
 // request.
 func (s *Store) putSmall(ctx context.Context, w *Write, loc location, body Body, o *index.Object) error {
-	const usualFooter = 1024
-	sealed := bytes.NewBuffer(make([]byte, 0, seal.SealedSize(body.Size())+usualFooter))
+	sealed, giveBack := borrowBuffer(body.Size())
+	defer giveBack()
 	sealer, err := seal.NewWriter(sealed, s.keys, seal.Options{Footer: true})
 	if err != nil {
 		return err
