@@ -20,6 +20,9 @@ type step struct {
 	overMinIO, overRclone float64
 }
 
+// warmUp opens the connections, which a gateway has lost with its restart, whereas those of MinIO's clients stay open.
+var warmUp = workload{method: "PUT", prefix: "warm-up/", clients: maxClients, count: 2 * maxClients, size: 4 << 10}
+
 // phases returns the steps before and after the gateways are restarted without their caches.
 func phases(rep int) (warm, cold []step) {
 	small := func(name, method string, clients, each int) workload {
@@ -31,7 +34,7 @@ func phases(rep int) (warm, cold []step) {
 	for _, goals := range []struct {
 		clients, each              int
 		put, overRclone, cachedGet float64
-	}{{1, 40, 0.92, 2.4, 15}, {16, 30, 0.9, 1.9, 0}, {maxClients, 10, 0.6, 2.3, 2.3}} {
+	}{{1, 40, 0.92, 2.4, 15}, {16, 30, 0.9, 1.9, 0}, {maxClients, 15, 0.6, 2.3, 2.3}} {
 		put := step{small("put", "PUT", goals.clients, goals.each), goals.put, goals.overRclone}
 		get := step{workload: small("cached-get", "GET", goals.clients, goals.each), overMinIO: goals.cachedGet}
 		warm = append(warm, put, get)
@@ -40,21 +43,32 @@ func phases(rep int) (warm, cold []step) {
 		}
 		cold = append(cold, step{workload: small("uncached-get", "GET", goals.clients, goals.each)})
 	}
-	return warm, cold
+
+	// Filling the cache costs most for objects of about this size.
+	put, get := small("put-1MiB", "PUT", 1, 20), small("uncached-get-1MiB", "GET", 1, 20)
+	put.size, put.prefix = 1<<20, fmt.Sprint(rep, "-large/")
+	get.size, get.prefix = put.size, put.prefix
+	return append(warm, step{workload: put}), append(cold, step{workload: get})
 }
 
 // distant measures objects of 4 KiB with few and many clients, and counts the requests that reach the provider.
 func distant(t *testing.T) {
-	_, targets := startTargets(t, roundTrip, "minio", "coffer", "rclone", "rclone-vfs")
+	server, targets := startTargets(t, roundTrip, "minio", "coffer", "rclone", "rclone-vfs")
 	samples := bench.Samples{}
 	measure := func(o *target, steps []step) {
+		must(t, warmUp.run(o))
+		sent := o.settle(warmUp)
 		for _, s := range steps {
-			before := o.settle()
+			before := sent
+			others := bench.ExactCPU(server.Process) + bench.OwnCPU()
 			wall, cpu := s.measure(o)
+			others = bench.ExactCPU(server.Process) + bench.OwnCPU() - others
+			sent = o.settle(s.workload)
 			name, count := s.name+" "+o.name, float64(s.count)
 			samples.Add(name, count/wall)
 			samples.Add(name+" cpu", cpu*1e6/count)
-			samples.Add(name+" requests", float64(o.settle()-before)/count)
+			samples.Add(name+" others", others*1e6/count)
+			samples.Add(name+" requests", float64(sent-before)/count)
 		}
 	}
 
@@ -78,7 +92,7 @@ func distant(t *testing.T) {
 }
 
 func printTable(steps []step, targets []*target, samples bench.Samples) {
-	fmt.Println("\nObjects of 4 KiB a second at 20 ms, by number of clients (requests to the provider and µs of CPU for each):")
+	fmt.Println("\nObjects a second at 20 ms, of 4 KiB unless stated, by number of clients (requests to the provider and µs of CPU for each):")
 	table := tabwriter.NewWriter(os.Stdout, 0, 0, 3, ' ', 0)
 	for _, o := range targets {
 		fmt.Fprint(table, "\t", o.name)
@@ -103,6 +117,12 @@ func (s step) report(samples bench.Samples) {
 	speedOver("minio", s.overMinIO)
 	speedOver("rclone", s.overRclone)
 	speedOver("rclone-vfs", 0)
+
+	// With many clients, the processors are the limit, so the CPU time of MinIO and the clients bounds what any gateway can reach.
+	if s.clients == maxClients {
+		bench.Note("20ms/"+s.name+"/other-cpu-us-without-coffer", samples.Median(s.name+" minio others"))
+		bench.Note("20ms/"+s.name+"/other-cpu-us-with-coffer", samples.Median(s.name+" coffer others"))
+	}
 	if *base != "" {
 		speedOver("base", minSpeedOverBase)
 	}

@@ -26,6 +26,7 @@ type target struct {
 	idle, peak float64       // MiB before the first workload, and at most
 	link       *bench.Link   // to MinIO; nil if it is connected directly
 	quiet      time.Duration // a pause between its requests to MinIO that is longer than this means that it has finished
+	writeBack  time.Duration // from its answer to a PUT until it starts the upload
 }
 
 // startTargets starts the named targets over one new MinIO server, at the given distance.
@@ -37,7 +38,7 @@ func startTargets(t *testing.T, roundTrip time.Duration, names ...string) (*test
 
 	var targets []*target
 	for _, name := range names {
-		o := &target{name: name, machine: testuser.New(t, server.Env()...), quiet: 10 * roundTrip}
+		o := &target{name: name, machine: testuser.New(t, server.Env()...), quiet: 5 * roundTrip}
 		endpoint := server.Endpoint
 		if roundTrip > 0 {
 			o.link = &bench.Link{RoundTrip: roundTrip}
@@ -67,7 +68,7 @@ func (o *target) start(server *testminio.Server, endpoint string) {
 	case "rclone-vfs":
 		// These settings only shorten the wait for its uploads, which follow its answers and are not timed.
 		o.startRclone(endpoint, "--vfs-cache-mode", "full", "--vfs-write-back", "1s", "--transfers", "64")
-		o.quiet += time.Second
+		o.writeBack = time.Second
 	case "base":
 		dir, err := filepath.Abs(*base)
 		must(o.machine.T, err)
@@ -106,10 +107,13 @@ func (o *target) startRclone(endpoint string, options ...string) {
 
 func (o *target) hasBucket() bool { return o.request("HEAD", "bench", nil, "") == nil }
 
-// settle waits for the requests that follow the answers of o, and returns the number of all that it has sent to MinIO.
-func (o *target) settle() int64 {
+// settle waits for the requests that follow the answers of o to w, and returns the number of all that it has sent to MinIO.
+func (o *target) settle(w workload) int64 {
 	if o.link == nil {
 		return 0
+	}
+	if w.method == "PUT" {
+		time.Sleep(o.writeBack)
 	}
 	for {
 		before := o.link.Requests.Load()
