@@ -73,18 +73,19 @@ func (r *CachedReader) Hit() bool { return !r.missed }
 func (r *CachedReader) Close() error {
 	err := r.ReadCloser.Close()
 	if r.missed {
-		r.store.dropIfGone(r.v.loc, r.v.Object.ID)
+		r.store.dropIfGone(r.v)
 	}
 	return err
 }
 
-// dropIfGone drops the blocks of a sealed object unless the version at loc still has that content. Whoever adds blocks without
-// holding the key's lock must call it afterwards, because the version may have been removed in the meantime.
-func (s *Store) dropIfGone(loc location, id seal.ObjectID) {
+// dropIfGone drops the blocks of v unless its row still has that content. Whoever adds blocks without holding the key's lock must
+// call it afterwards, because the version may have been removed in the meantime.
+func (s *Store) dropIfGone(v *Version) {
+	id := v.Object.ID
 	if !s.cache.Has(id) {
 		return
 	}
-	row, err := s.index.Version(loc.bucket, loc.key, index.VersionID(loc.version))
+	row, err := s.index.Object(v.loc.bucket, v.loc.key, v.Object.Generation)
 	if err != nil || row == nil || row.ID != id {
 		s.cache.Drop(id)
 	}
