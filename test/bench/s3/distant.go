@@ -31,10 +31,12 @@ func phases(rep int) (warm, cold []step) {
 			clients: clients, count: clients * max(int(float64(each)**scale), 1), size: 4 << 10,
 		}
 	}
+
+	// rclone needs two round trips for a PUT, so with few clients no gateway can be much more than twice as fast.
 	for _, goals := range []struct {
 		clients, each              int
 		put, overRclone, cachedGet float64
-	}{{1, 40, 0.92, 2.4, 15}, {16, 30, 0.9, 1.9, 0}, {maxClients, 15, 0.6, 2.3, 2.3}} {
+	}{{1, 40, 0.92, 1.9, 15}, {16, 30, 0.9, 1.9, 0}, {maxClients, 15, 0.6, 2.3, 2.3}} {
 		put := step{small("put", "PUT", goals.clients, goals.each), goals.put, goals.overRclone}
 		get := step{workload: small("cached-get", "GET", goals.clients, goals.each), overMinIO: goals.cachedGet}
 		warm = append(warm, put, get)
