@@ -21,6 +21,7 @@ func WithSharedRegions(ctx context.Context) context.Context {
 }
 
 // sharedRegions answers a GetBucketLocation request with an earlier answer from its context; see [WithSharedRegions].
+// It belongs below [regionFallback], whose guess after a mistyped access key must not be remembered.
 type sharedRegions struct{ http.RoundTripper }
 
 func (s sharedRegions) RoundTrip(req *http.Request) (*http.Response, error) {

@@ -119,7 +119,7 @@ func TestProviderRules(t *testing.T) {
 	}
 }
 
-// Backends that share a context ask for the region once, but a refusal is not remembered.
+// Backends that share a context ask for the region once, but neither a refusal nor the guess that follows one is remembered.
 func testSharedRegion(t *testing.T, server *testminio.Server) {
 	direct := s3Config(t, server)
 	mustOpen(t, direct)
@@ -128,11 +128,14 @@ func testSharedRegion(t *testing.T, server *testminio.Server) {
 	c := behind(t, direct, func(w http.ResponseWriter, r *http.Request, minio http.Handler) {
 		switch {
 		case r.URL.Query().Has("location"):
-			if asked.Add(1) == 1 {
+			switch asked.Add(1) {
+			case 1:
 				refuse(w, r, 403, "InvalidAccessKeyId", "The key does not exist.")
-				return
+			case 2:
+				refuse(w, r, 400, "InvalidArgument", "The Authorization header is invalid.")
+			default:
+				fmt.Fprint(w, "<LocationConstraint>eu-north-1</LocationConstraint>")
 			}
-			fmt.Fprint(w, "<LocationConstraint>eu-north-1</LocationConstraint>")
 		case !strings.Contains(r.Header.Get("Authorization"), "/eu-north-1/"):
 			refuse(w, r, 301, "PermanentRedirect", "Use the specified endpoint.")
 		default:
@@ -142,13 +145,13 @@ func testSharedRegion(t *testing.T, server *testminio.Server) {
 	c.Region = ""
 
 	ctx := s3.WithSharedRegions(t.Context())
-	for i := range 4 {
-		if _, err := s3.Open(ctx, c); (err != nil) != (i == 0) {
+	for i := range 5 {
+		if _, err := s3.Open(ctx, c); (err != nil) != (i < 2) {
 			t.Errorf("backend %d: %v", i, err)
 		}
 	}
-	if asked.Load() != 2 {
-		t.Errorf("the region was requested %d times, want 2", asked.Load())
+	if asked.Load() != 3 {
+		t.Errorf("the region was requested %d times, want 3", asked.Load())
 	}
 }
 

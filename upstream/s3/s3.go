@@ -60,7 +60,7 @@ func New(c Config) (_ *Backend, err error) {
 	core, err := minio.NewCore(u.Host, &minio.Options{
 		Creds:      creds,
 		Secure:     u.Scheme == "https",
-		Transport:  lifecycleRecorder{sharedRegions{regionFallback{transport}}},
+		Transport:  lifecycleRecorder{regionFallback{sharedRegions{transport}}},
 		Region:     c.Region,
 		MaxRetries: 1, // this package knows which requests may be repeated
 	})
