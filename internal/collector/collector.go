@@ -22,10 +22,12 @@ const (
 	minGarbage = 24 << 20
 )
 
+// The ballast has done its work once a collection has counted it. It is released here because not every program calls [Tune].
+func init() { early.Ballast = nil }
+
 // Tune arranges for the GC percentage to be adjusted after every collection, unless GOGC is set. Unless GOMEMLIMIT is
 // set, it also makes the collector work harder before the machine runs out of memory. Call it once, from main.
 func Tune() {
-	early.Ballast = nil
 	if total := machineMemory(); total > 0 && os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(total / 3 * 2) // the rest is for the program's code and the system
 	}

@@ -7,6 +7,16 @@ import (
 	"time"
 )
 
+// A vault server never calls Tune, and must not keep the ballast either. This test has to run before TestTune.
+func TestBallastIsReleased(t *testing.T) {
+	runtime.GC()
+	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	metrics.Read(live)
+	if n := live[0].Value.Uint64(); n > 8<<20 {
+		t.Errorf("%d bytes are live", n)
+	}
+}
+
 // The limit follows the live heap, up and down.
 func TestTune(t *testing.T) {
 	t.Setenv("GOGC", "")
