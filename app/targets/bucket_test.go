@@ -2,8 +2,13 @@ package targets_test
 
 import (
 	"errors"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"coffer/app/apptest"
@@ -15,6 +20,40 @@ import (
 	"coffer/test/testminio"
 	"coffer/upstream/s3"
 )
+
+// A setup tests whether the bucket accepts large uploads, but a recovery has to work without them.
+func TestRecoveryUploadsNothingLarge(t *testing.T) {
+	need.Slow(t)
+	server := testminio.Start(t)
+	t.Setenv("AWS_ACCESS_KEY_ID", server.Access)
+	t.Setenv("AWS_SECRET_ACCESS_KEY", server.Secret)
+	server.Bucket(t, "backups")
+	to, err := url.Parse(server.Endpoint)
+	testfiles.Must(t, err)
+
+	var large atomic.Int64
+	front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.ContentLength > 1<<20 {
+			large.Add(1)
+		}
+		httputil.NewSingleHostReverseProxy(to).ServeHTTP(w, r)
+	}))
+	t.Cleanup(front.Close)
+	place := front.URL + "/backups"
+
+	_, key := setUpAt(t, place)
+	if large.Swap(0) == 0 {
+		t.Error("the setup has not tested a large upload")
+	}
+
+	m := apptest.NewMachine(t)
+	_, err = install.Recover(t.Context(), m.Unattended(), install.RecoverOptions{Yes: true, Target: place, PaperKey: key})
+	testfiles.Must(t, err)
+	m.CheckLetter("draft")
+	if n := large.Load(); n > 0 {
+		t.Errorf("the recovery has made %d large uploads", n)
+	}
+}
 
 func TestMistypedBucketIsNotCreated(t *testing.T) {
 	need.Slow(t)
