@@ -24,6 +24,7 @@ var (
 	parts = flag.String("parts", "loopback,distant", "which parts to run")
 	only  = flag.String("only", "", "regular expression for the workloads to run on loopback; a GET needs the PUT before it")
 	base  = flag.String("base", "", "folder with the coffer and cofferd of another build, which this one must not be slower than")
+	cache = flag.Bool("cache", true, "keep coffer's cache on, as it is by default; without it, the goals for cached reads fail")
 
 	must = testfiles.Must
 )

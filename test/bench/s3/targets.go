@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"coffer/internal/config"
 	"coffer/test/bench"
 	"coffer/test/testminio"
 	"coffer/test/testuser"
@@ -76,6 +77,11 @@ func (o *target) start(server *testminio.Server, endpoint string) {
 		o.startCoffer(endpoint)
 	default:
 		o.startCoffer(endpoint)
+		if !*cache {
+			m := o.machine
+			must(m.T, config.Edit(m.Path("coffer.toml"), func(s *config.Settings) { s.S3.CacheSize = new(config.Size) }))
+			o.emptyCache()
+		}
 	}
 }
 
