@@ -47,6 +47,7 @@ func (v *verified) ensureVerified(ctx context.Context) error {
 	}
 
 	if err := v.check(ctx, v.Backend); err != nil {
+		v.last.Store(0) // after an early renewal, the other writers would still trust the previous result
 		return err
 	}
 	v.last.Store(now)

@@ -96,6 +96,32 @@ func TestBusyWritersShareVerifications(t *testing.T) {
 	})
 }
 
+func TestFailedRenewalStopsAllWriters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const roundTrip = 100 * time.Millisecond
+		var result error
+		b := verify(openBackend{testbackend.New()}, func(context.Context, upstream.Backend) error {
+			time.Sleep(roundTrip)
+			return result
+		})
+		testfiles.Must(t, b.Delete(t.Context(), "object"))
+
+		result = upstream.ErrOtherTarget
+		time.Sleep(verifiedFor / 2)
+		write := func() {
+			if err := b.Delete(t.Context(), "object"); !errors.Is(err, upstream.ErrOtherTarget) {
+				t.Errorf("got %v", err)
+			}
+		}
+		write()
+
+		var writers sync.WaitGroup
+		writers.Go(write)
+		writers.Go(write)
+		writers.Wait()
+	})
+}
+
 // The time of the last check is on the wall clock, which can go back.
 func TestTargetIsVerifiedWithClockSetBack(t *testing.T) {
 	b := &verified{Backend: openBackend{testbackend.New()}}
