@@ -82,6 +82,23 @@ func TestBusyBucketIsNoFailure(t *testing.T) {
 	})
 }
 
+// Without a known change, only the postponed scan can tell whether the backup is current.
+func TestPostponedScanIsNoSuccess(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		b := startFixture(t, state, nil, testBucket("app"))
+		advance(time.Hour)
+		b.home.set(func() { b.home.failure = backup.ErrBusy })
+		advance(48 * time.Hour)
+		if h := b.Status().Headline; h.State != "waiting" {
+			t.Errorf("the headline is %q", h)
+		}
+
+		b.home.set(func() { b.home.failure = nil })
+		advance(2 * maxRetryDelay)
+		wantHeadline(t, b, "ok", "Everything is backed up")
+	})
+}
+
 func TestIdleBucketsTakeTurns(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
 		var buckets []folderPlan

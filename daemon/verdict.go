@@ -279,10 +279,10 @@ func (b *BackupStatus) upToDate(online bool, now time.Time) bool {
 }
 
 // surelyUpToDate is like upToDate, but returns false while a scan for changes is postponed, for example on battery
-// power. Files may then have changed unnoticed. That is a reason not to claim success, but not a reason to report a
-// problem. The same goes for changes during a pause.
+// power or while the source is busy. Files may then have changed unnoticed. That is a reason not to claim success, but not a
+// reason to report a problem. The same goes for changes during a pause.
 func (b *BackupStatus) surelyUpToDate(online bool, now time.Time) bool {
-	scanHeld := b.Reason == ReasonHeld && b.Waiting < 0
+	scanHeld := (b.Reason == ReasonHeld || b.Reason == ReasonRetry) && b.Waiting < 0
 	changesHeld := b.Reason == ReasonPaused && !b.Changed.IsZero()
 	return !scanHeld && !changesHeld && b.upToDate(online, now)
 }
