@@ -137,7 +137,8 @@ func (m *Machine) Retention(ctx context.Context, repo *Repository) (config.Polic
 }
 
 // keepOfLastSnapshot returns the policies that were in force at this machine's latest snapshot, or else those in the
-// settings. A recovery has taken the settings from a predecessor's snapshot, so that counts only for an open confirmation.
+// settings. A recovery has taken the settings from a predecessor's snapshot, so that counts only for an open confirmation
+// and for the sources' own policies.
 func (m *Machine) keepOfLastSnapshot(ctx context.Context, repo *Repository) (*config.Policies, error) {
 	own, err := m.ownSnapshots(ctx, repo)
 	if err != nil {
@@ -156,7 +157,9 @@ func (m *Machine) keepOfLastSnapshot(ctx context.Context, repo *Repository) (*co
 			then.Keep.All = then.Keep.All || then.IgnoresKeep()
 			return &config.Policies{Keep: then.Keep.OrDefault()}, nil
 		}
-		break
+
+		// No source had a policy of its own then, so one in the settings is newer, and may have come from the S3 gateway's target.
+		return &config.Policies{Keep: m.Settings.Keep}, nil
 	}
 	return new(m.Settings.Policies()), nil
 }

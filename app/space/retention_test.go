@@ -87,6 +87,17 @@ func TestConfirmationSurvivesRecovery(t *testing.T) {
 	next.WantOutput("nothing to confirm", cli.ExitOK, "config", "confirm")
 }
 
+// The S3 gateway may adopt a source's own policy before the first backup of a recovered machine, which must not confirm it.
+func TestOwnPolicyAfterRecoveryNeedsConfirmation(t *testing.T) {
+	need.Slow(t)
+	next, _ := withHistory(t).RecoverOnNewMachine(cli.ExitOK)
+	next.Check(config.Edit(next.Path(settingsFile), func(s *config.Settings) { s.Folders[0].Keep = config.Keep{Daily: 1} }))
+	next.Coffer(cli.ExitOK, "backup")
+	if !next.Open().KeepNeedsConfirmation() {
+		t.Error("the shorter policy is in force")
+	}
+}
+
 // The time counts from the change of a file, however old the last backup with its previous version is.
 func TestShortRetentionKeepsWhatWasJustOverwritten(t *testing.T) {
 	need.Slow(t)
