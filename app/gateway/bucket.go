@@ -173,6 +173,9 @@ func CreateBucket(ctx context.Context, s *op.Session, m *machine.Machine, name s
 
 // SetBackup records whether a bucket is backed up. The existing backups are kept in either case.
 func SetBackup(ctx context.Context, s *op.Session, m *machine.Machine, name string, on bool) error {
+	if err := endpoint.BeginBackupChoice(m.Settings, name); err != nil {
+		return err
+	}
 	backedUp := m.Settings.BacksUpBucket(name)
 	if m.Settings.HasBucketChoice(name) && on == backedUp {
 		return sources.StoreBucketChoice(ctx, s, m, name)

@@ -69,6 +69,23 @@ func TestSuccessorAdoptsBackupChoices(t *testing.T) {
 	p.WantOutput("Its changes are backed up", cli.ExitOK, "s3", "add", "cache")
 }
 
+// The user's choice is newer than the predecessor's, although the gateway reads that one later.
+func TestChoiceBeforeTakeoverStays(t *testing.T) {
+	need.Slow(t)
+	p, _ := clitest.WithGateway(t)
+	p.Coffer(cli.ExitOK, "s3", "add", "photos")
+	p.Check(service.NewClient(p.Open().Settings.Control).Stop(t.Context()))
+	p.Check(os.RemoveAll(filepath.Join(p.Open().Settings.StateDir, "s3")))
+	p.Check(config.Edit(p.Open().File, func(s *config.Settings) { s.SetBucketBackup("photos", false) }))
+
+	p.Coffer(cli.ExitOK, "remove", "/s3/app")
+	p.StartService()
+	testuser.Eventually(t, "the adoption", func() bool { return p.Settings().BacksUpBucket("photos") })
+	if !p.Settings().DeclinesBucket("app") {
+		t.Error("the predecessor's choice has turned the backup on again")
+	}
+}
+
 // withClientKey returns a user with a gateway, and a client's view of the bucket "films", which does not exist yet. The client's
 // access key has the same name, but may use every bucket.
 func withClientKey(t *testing.T) (*clitest.User, *clitest.Bucket) {

@@ -12,6 +12,7 @@ import (
 
 	"coffer/app/op"
 	"coffer/backup/report"
+	"coffer/daemon/service/endpoint"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/ask"
@@ -361,6 +362,11 @@ func Remove(ctx context.Context, s *op.Session, m *machine.Machine, path string)
 	f, err := Lookup(m.Settings, path)
 	if err != nil {
 		return err
+	}
+	if f.Bucket != "" {
+		if err := endpoint.BeginBackupChoice(m.Settings, f.Bucket); err != nil {
+			return err
+		}
 	}
 	alerts := m.Alerts()
 	if err := config.Remove(s.ConfigFile, "folder", f.Name); err != nil {

@@ -21,16 +21,47 @@ import (
 )
 
 // The settings say whether a bucket is backed up, and with which retention policy. They reach the target only with a backup, of
-// which there may never be another, so the gateway also stores this choice with each bucket. A choice that another machine has
-// stored is copied to the settings once, and from then on the settings decide.
-
-// errNotCompared means that storing a choice now could overwrite newer settings of the bucket.
-var errNotCompared = errors.New("the index has not been compared with the target yet")
+// which there may never be another, so the gateway also stores this choice with each bucket. A stored choice is copied to the
+// settings only if it is newer than all that this machine has seen or made, and otherwise the settings decide.
 
 // choiceState is what a machine remembers about the choices on its target.
 type choiceState struct {
-	Writer  string                          `json:"writer"`            // see [objects.BackupChoice]
-	Adopted map[string]objects.BackupChoice `json:"adopted,omitempty"` // the choices of other machines, by bucket
+	Writer string           `json:"writer"`           // see [objects.BackupChoice]
+	Latest map[string]int64 `json:"latest,omitempty"` // by bucket, the time of the newest choice that the settings have followed
+}
+
+// updateChoiceState lets change edit the state, which commands share with the service.
+func updateChoiceState(settings *config.Settings, change func(*choiceState)) error {
+	file := statefile.JSON[choiceState](filepath.Join(stateDir(settings), "backup-choices.json"))
+	return file.Update(func(state *choiceState) {
+		if state.Writer == "" {
+			state.Writer = rand.Text()
+		}
+		if state.Latest == nil {
+			state.Latest = make(map[string]int64)
+		}
+		change(state)
+	})
+}
+
+// newChoice dates a choice for the bucket that is made on this machine now. It follows all known ones, even if a clock is wrong.
+func newChoice(settings *config.Settings, bucket string) (writer string, at int64, err error) {
+	err = updateChoiceState(settings, func(state *choiceState) {
+		writer = state.Writer
+		at = max(time.Now().UnixNano(), state.Latest[bucket]+1)
+		state.Latest[bucket] = at
+	})
+	if err != nil {
+		return "", 0, fmt.Errorf("recording the choice for the backups of %q: %w", bucket, err)
+	}
+	return writer, at, nil
+}
+
+// BeginBackupChoice must be called before a command turns the backups of a bucket on or off in the settings. It keeps the gateway
+// from undoing that with an earlier choice on the target, which it may not have read yet. The service need not be running.
+func BeginBackupChoice(settings *config.Settings, bucket string) error {
+	_, _, err := newChoice(settings, bucket)
+	return err
 }
 
 // choiceKeeper makes the choices in the settings and on the target agree.
@@ -68,7 +99,7 @@ func (k *choiceKeeper) run(ctx context.Context, e *instance) {
 			continue
 		}
 		retry = time.After(time.Minute)
-		if !errors.Is(err, errNotCompared) {
+		if !errors.Is(err, objects.ErrNotCompared) {
 			k.runner.log.Warn("storing which buckets are backed up failed; will retry", zap.Error(err))
 		}
 	}
@@ -105,8 +136,7 @@ func (k *choiceKeeper) sync(ctx context.Context, e *instance, only string) error
 	if err != nil || len(stored) == 0 {
 		return err
 	}
-	writer, err := k.adopt(e, stored)
-	if err != nil {
+	if err := k.adopt(e, stored); err != nil {
 		return fmt.Errorf("adopting which buckets are backed up: %w", err)
 	}
 
@@ -118,11 +148,12 @@ func (k *choiceKeeper) sync(ctx context.Context, e *instance, only string) error
 			continue
 		}
 		if only == "" && !hasCompared {
-			return errNotCompared
+			return objects.ErrNotCompared // a write could replace newer settings of the bucket
 		}
 
-		next.Writer = writer
-		next.Time = time.Now().UnixNano()
+		if next.Writer, next.Time, err = newChoice(settings, bucket); err != nil {
+			return err
+		}
 		err := e.Write(ctx, func(ctx context.Context, s *objects.Store) error { return s.SetBackupChoice(ctx, bucket, next) })
 		if err != nil {
 			return err
@@ -148,45 +179,40 @@ func choiceIn(settings *config.Settings, bucket string) (c objects.BackupChoice,
 	return c, !settings.IgnoresKeep()
 }
 
-// adopt copies the choices that are new to this machine to the settings, and returns its ID as a writer.
-func (k *choiceKeeper) adopt(e *instance, stored map[string]objects.BackupChoice) (writer string, err error) {
+// adopt copies the choices that are new to this machine to the settings.
+func (k *choiceKeeper) adopt(e *instance, stored map[string]objects.BackupChoice) error {
 	m := k.runner.service.Machine()
-	file := statefile.JSON[choiceState](filepath.Join(stateDir(m.Settings), "backup-choices.json"))
-	state, err := file.Read()
-	if err != nil && !errors.Is(err, statefile.ErrDamaged) {
-		return "", err
-	}
-
-	foreign := maps.Clone(stored)
-	maps.DeleteFunc(foreign, func(_ string, c objects.BackupChoice) bool { return c.Writer == "" || c.Writer == state.Writer })
-	if state.Writer != "" && maps.Equal(foreign, state.Adopted) {
-		return state.Writer, nil
+	keys, err := e.owner.Keys()
+	if err != nil {
+		return err
 	}
 
 	// An attacker may have a backup key that has been replaced.
-	keys, err := e.owner.Keys()
-	if err != nil {
-		return "", err
-	}
-	if keys.RepositoryID() == e.target.BackupKeys().NewestRepository() {
-		if err := k.applyChoices(m, foreign, state.Adopted); err != nil {
-			return "", err
-		}
-	}
+	isTrusted := keys.RepositoryID() == e.target.BackupKeys().NewestRepository()
 
-	if state.Writer == "" {
-		state.Writer = rand.Text()
-	}
-	state.Adopted = foreign
-	return state.Writer, file.Write(state)
+	// The settings are edited under the lock of the state, so that a command's choice is either seen here or written later.
+	var editErr error
+	err = updateChoiceState(m.Settings, func(state *choiceState) {
+		newer := maps.Clone(stored)
+		maps.DeleteFunc(newer, func(bucket string, c objects.BackupChoice) bool { return c.Time <= state.Latest[bucket] })
+		if isTrusted {
+			if editErr = k.applyChoices(m, newer, state.Writer); editErr != nil {
+				return
+			}
+		}
+		for bucket, c := range newer {
+			state.Latest[bucket] = c.Time
+		}
+	})
+	return errors.Join(err, editErr)
 }
 
-// applyChoices writes the choices to the settings, except for those that have been adopted before.
-func (k *choiceKeeper) applyChoices(m *machine.Machine, choices, adopted map[string]objects.BackupChoice) error {
+// applyChoices writes the choices of other writers than self to the settings.
+func (k *choiceKeeper) applyChoices(m *machine.Machine, choices map[string]objects.BackupChoice, self string) error {
 	policies := make(map[string]config.Keep) // of the buckets whose choice changes
 	for bucket, c := range choices {
 		now, isChosen := choiceIn(m.Settings, bucket)
-		if c == adopted[bucket] || (isChosen && now.On == c.On && now.Keep == c.Keep) {
+		if c.Writer == self || (isChosen && now.On == c.On && now.Keep == c.Keep) {
 			continue
 		}
 		var keep config.Keep
