@@ -20,6 +20,7 @@ import (
 	"coffer/internal/disk"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
+	"coffer/internal/subpath"
 	"coffer/machine"
 	"coffer/machine/internal/bucket"
 	"coffer/upstream"
@@ -31,8 +32,7 @@ import (
 // ErrBucketOption means that a restore has an option which only folders support.
 var ErrBucketOption = errors.New("this restore is not possible for a bucket")
 
-// bucketsDir is the directory in which the backups show buckets by default.
-const bucketsDir = "/s3/"
+const bucketsDir = config.BucketsDir + "/"
 
 // InBucket reports whether a path with slashes stands for a bucket or its objects, rather than for files on this machine.
 func InBucket(path string) bool {
@@ -98,7 +98,7 @@ func (cat *Catalog) writesToBucket(plan Plan, o RestoreOptions) (config.Folder, 
 
 // checkDestination returns an error if the user seems to expect o.To to be a bucket, instead of a new folder on this machine.
 func (cat *Catalog) checkDestination(o RestoreOptions) error {
-	inBuckets := strings.HasPrefix(filepath.ToSlash(o.To)+"/", bucketsDir)
+	inBuckets := subpath.Within(bucketsDir, filepath.ToSlash(o.To))
 	if !inBuckets || cat.Machine.Settings.S3.Listen == "" || disk.Exists(bucketsDir) {
 		return nil
 	}

@@ -3,13 +3,13 @@ package catalog
 import (
 	"path"
 	"slices"
-	"strings"
 	"time"
 
 	"coffer/backup/change"
 	"coffer/backup/choose"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
+	"coffer/internal/subpath"
 )
 
 // Incident is a period in a source's history that looks like ransomware or a mass deletion. It is only used to suggest
@@ -78,7 +78,7 @@ func deletions(source string, points []TimelinePoint) (all []Incident) {
 		folder := path.Join("/", run[0].Deletion().Folder)
 		for _, p := range run {
 			files += p.Deletion().Deleted
-			for folder != "/" && !strings.HasPrefix(p.Deletion().Folder+"/", folder+"/") {
+			for folder != "/" && !subpath.Within(folder, p.Deletion().Folder) {
 				folder = path.Dir(folder)
 			}
 		}

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"coffer/internal/subpath"
 )
 
 // InUse is a program that has a file open which a restore replaces.
@@ -47,7 +49,7 @@ func openFilesBelow(top string) iter.Seq[openFile] {
 		for _, fd := range descriptors {
 			file, _ := os.Readlink(fd)
 			file, deleted := strings.CutSuffix(file, " (deleted)")
-			if !strings.HasPrefix(file+"/", resolved+"/") {
+			if !subpath.Within(resolved, file) {
 				continue
 			}
 

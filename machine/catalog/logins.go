@@ -18,6 +18,7 @@ import (
 	"coffer/internal/advice"
 	"coffer/internal/config"
 	"coffer/internal/human"
+	"coffer/internal/subpath"
 )
 
 // A recovery leaves the new machine's logins alone, because those in the backup may have been revoked. Replacing them would
@@ -98,7 +99,7 @@ func (k *keptLogins) putAside(ctx context.Context, p PlanEntry, o RestoreOptions
 	names := slices.Sorted(maps.Keys(k.names))
 	r.Skip = func(name string, _ bool) bool {
 		isAboveOrBelow := func(kept string) bool {
-			return strings.HasPrefix(kept+"/", name+"/") || strings.HasPrefix(name, kept+"/")
+			return subpath.Within(name, kept) || subpath.Within(kept, name)
 		}
 		return !slices.ContainsFunc(names, isAboveOrBelow)
 	}
