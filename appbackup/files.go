@@ -72,7 +72,10 @@ func leadsOutOf(root, link string) bool {
 	if err != nil {
 		return !errors.Is(err, fs.ErrNotExist)
 	}
-	return !subpath.Contains(root, target)
+
+	// On Windows, a name inside root may still be a device or an alternate data stream, which no snapshot has.
+	rel, inside := subpath.Rel(root, target)
+	return !inside || !filepath.IsLocal(rel)
 }
 
 // recordSnapshot makes s the snapshot that [Backup.Status] describes. The caller must save the state.
