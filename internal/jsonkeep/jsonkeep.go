@@ -5,6 +5,7 @@
 package jsonkeep
 
 import (
+	"cmp"
 	"encoding/json"
 	jsonv2 "encoding/json/v2"
 	"maps"
@@ -47,7 +48,7 @@ func Unmarshal[T any](raw []byte, known *T, unknown *Unknown) error {
 
 	// Stored files keep their meaning only under the rules of version 1, which for example ignore the case of names.
 	if err := jsonv2.Unmarshal(raw, &all, json.DefaultOptionsV1()); err != nil {
-		return err
+		return cmp.Or(json.Unmarshal(raw, known), err) // the first error describes T instead of the struct above
 	}
 	*unknown = all.Rest.unknown()
 	return nil

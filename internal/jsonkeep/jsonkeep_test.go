@@ -1,6 +1,9 @@
 package jsonkeep
 
-import "testing"
+import (
+	"encoding/json"
+	"testing"
+)
 
 // Unknown values keep their bytes, and a known field that the program has cleared does not come back.
 func TestRoundTrip(t *testing.T) {
@@ -40,6 +43,36 @@ func TestRulesOfVersion1(t *testing.T) {
 		}
 		if got, err := Marshal(known, unknown); string(got) != want || err != nil {
 			t.Errorf("%s: got %s, %v; want %s", raw, got, err, want)
+		}
+	}
+}
+
+type Inner struct {
+	A int `json:"a"`
+}
+
+type outer struct {
+	Inner
+	B int `json:"b"`
+}
+
+// The fields of an embedded struct are known, so they do not come back from the unknown ones either.
+func TestEmbeddedStruct(t *testing.T) {
+	var known outer
+	var unknown Unknown
+	if err := Unmarshal([]byte(`{"a": 1, "b": 2, "c": 3}`), &known, &unknown); err != nil {
+		t.Fatal(err)
+	}
+	if known != (outer{Inner{1}, 2}) || unknown.object != `{"c":3}` {
+		t.Errorf("got %+v and %s", known, unknown.object)
+	}
+}
+
+func TestErrorsAreThoseOfPackageJSON(t *testing.T) {
+	for _, raw := range []string{`[]`, `"text"`, `{"a": "1"}`, `{"b": 1.5}`, `{"b": 1`, `{} {}`, ``} {
+		want := json.Unmarshal([]byte(raw), new(outer))
+		if err := Unmarshal([]byte(raw), new(outer), new(Unknown)); err == nil || err.Error() != want.Error() {
+			t.Errorf("%s: got %v, want %v", raw, err, want)
 		}
 	}
 }
