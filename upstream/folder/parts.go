@@ -25,7 +25,7 @@ const partsFolder = layout.MetaDir + "/parts"
 // name and metadata there in a file called "upload".
 func (b *Backend) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (_ string, err error) {
 	defer wrapError(&err, "starting upload of %q", name)
-	if err := errors.Join(upstream.CheckName(name), upstream.CheckMeta(o.Meta), ctx.Err()); err != nil {
+	if err := errors.Join(b.form.CheckWritable(), upstream.CheckName(name), upstream.CheckMeta(o.Meta), ctx.Err()); err != nil {
 		return "", err
 	}
 
