@@ -100,7 +100,7 @@ func storeRevocation(ctx context.Context, s *op.Session, m *machine.Machine) err
 	}
 
 	err = fmt.Errorf("the revocation has not reached the target, so a new computer would not know of it: %w", err)
-	err = errhint.Advise(err, errhint.Of(err).Do("The service keeps trying. To see when it has succeeded", action.ShowStatus))
+	err = errhint.Advise(err, machine.HintOf(err).Do("The service keeps trying. To see when it has succeeded", action.ShowStatus))
 	return s.ReportGaps([]report.Gap{op.GapFromError(report.Failed, err)})
 }
 

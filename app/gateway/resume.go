@@ -34,7 +34,7 @@ func OfferTakeover(ctx context.Context, s *op.Session, m *machine.Machine, mayPr
 	}
 
 	if err := replaceOldGateway(ctx, s, m); err != nil {
-		err = errhint.Advise(fmt.Errorf("the S3 gateway is not back: %w", err), errhint.Of(err).Or(later))
+		err = errhint.Advise(fmt.Errorf("the S3 gateway is not back: %w", err), machine.HintOf(err).Or(later))
 		return errors.Join(s.ReportGaps([]report.Gap{op.GapFromError(report.Failed, err)}), ctx.Err())
 	}
 	return nil

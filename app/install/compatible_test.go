@@ -117,11 +117,16 @@ func TestTargetOfUnknownKindStaysInVault(t *testing.T) {
 	}))
 }
 
+// turnIntoDownload gives a target the layout of a bucket that another program has copied to a folder.
+func turnIntoDownload(t *testing.T, dir string) {
+	testuser.Shell(t, dir, `rm -r .coffer
+		for f in $(find . -name '*='); do head -c $(($(wc -c <$f) - 40)) $f >${f%=}; rm $f; done`)
+}
+
 func TestDownloadIsNotReady(t *testing.T) {
 	old := clitest.NewSetUpUser(t)
 	old.SaveLetter("january")
-	testuser.Shell(t, old.Path("target"), `rm -r .coffer
-		for f in $(find . -name '*='); do head -c $(($(wc -c <$f) - 40)) $f >${f%=}; rm $f; done`)
+	turnIntoDownload(t, old.Path("target"))
 
 	p := clitest.NewUser(t)
 	out := p.Coffer(cli.ExitOK, "recover", "--yes", "--target", old.Path("target"), "--paper-key", old.Home+".key")

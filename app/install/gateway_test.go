@@ -9,6 +9,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"coffer/app/cli"
+	"coffer/daemon/service"
 	"coffer/test/clitest"
 	"coffer/test/need"
 	"coffer/test/testuser"
@@ -95,5 +96,21 @@ func TestRecoveryLeavesGateway(t *testing.T) {
 	})
 	if before, _, _ := strings.Cut(string(status), "coffer s3 off"); !strings.Contains(before, "coffer s3 on") {
 		t.Errorf("the status is:\n%s", status)
+	}
+}
+
+// Repeating a takeover cannot help while the target is read-only.
+func TestTakeoverOfDownloadSuggestsMove(t *testing.T) {
+	need.Slow(t)
+	t.Parallel()
+	old, _, recovery := withObject(t)
+	old.Check(service.NewClient(old.Settings().Control).Stop(t.Context()))
+	turnIntoDownload(t, old.Path("target"))
+
+	sc := clitest.RecoveryScript("")
+	sc[titleTakeover] = clitest.Click("Take it over")
+	text := clitest.NewUser(t).Flow(sc, recovery...).MessageText()
+	if _, advice, _ := strings.Cut(text, "gateway is not back"); !strings.Contains(advice, "Move its backups to another place") {
+		t.Errorf("the user reads:\n%s", text)
 	}
 }

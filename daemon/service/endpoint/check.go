@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"coffer/internal/errhint"
 	"coffer/machine"
 	"coffer/proxy/objects"
 )
@@ -89,5 +90,8 @@ func (i *instance) measure(ctx context.Context, selects objects.Subset) (read ma
 		read.Versions, read.Bytes, err = s.Size(selects)
 		return err
 	})
+	if errors.Is(err, objects.ErrFormat1) {
+		err = errhint.Advise(err, hintOf(err)) // the periodic check does not know the store's errors
+	}
 	return read, err
 }
