@@ -40,9 +40,8 @@ var lastResortHint = advice.Say("Try again. If this keeps happening, see Help.")
 
 // explain turns an error into a text for the user, with a next step. The status 503 means that a view should wait.
 func explain(err error) *pageError {
-	var known *pageError
-	switch {
-	case errors.As(err, &known):
+	switch known, ok := errors.AsType[*pageError](err); {
+	case ok:
 		return known
 	case errors.Is(err, catalog.ErrPending):
 		return &pageError{http.StatusServiceUnavailable, "The place with your backups is slow to answer.", advice.Say(updatesHint)}

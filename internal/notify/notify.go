@@ -23,6 +23,7 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/internal/problem"
+	"coffer/internal/sleep"
 )
 
 const (
@@ -327,10 +328,8 @@ func retry(ctx context.Context, delays []time.Duration, try func(context.Context
 			return err
 		}
 
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, delays[0]*3/4+rand.N(delays[0]/2)) {
 			return errors.Join(ctx.Err(), err)
-		case <-time.After(delays[0]*3/4 + rand.N(delays[0]/2)):
 		}
 	}
 }

@@ -49,8 +49,7 @@ func responseOf(err error) minio.ErrorResponse {
 // notExecuted reports whether a failed request was definitely not executed, because the connection could not be made or
 // the request was throttled.
 func notExecuted(err error) bool {
-	var op *net.OpError
-	if errors.As(err, &op) && op.Op == "dial" {
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
 		return true
 	}
 
@@ -344,17 +343,13 @@ func (b *Backend) explainHead(ctx context.Context, key, version string, headErr 
 
 // isUntrusted reports whether err is a TLS failure that retrying cannot fix.
 func isUntrusted(err error) bool {
-	var verify *tls.CertificateVerificationError
-	var host x509.HostnameError
-	var record tls.RecordHeaderError
-	return errors.As(err, &verify) || errors.As(err, &host) || errors.As(err, &record)
+	return errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, new(x509.HostnameError)) ||
+		errors.As(err, new(tls.RecordHeaderError))
 }
 
 // isNetwork reports whether err is a network error. net/http wraps those in a url.Error, except while reading a
 // response body.
 func isNetwork(err error) bool {
-	var u *url.Error
-	var n net.Error
-	return errors.As(err, &u) || errors.As(err, &n) ||
+	return errors.As(err, new(*url.Error)) || errors.As(err, new(net.Error)) ||
 		errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed)
 }
