@@ -17,6 +17,9 @@ import (
 // each chunk needs memory until an index object describes it.
 const packChunks = 1 << 15
 
+// firstBuffer is the capacity in bytes with which a pack starts. Most of the service's backups need no more.
+const firstBuffer = 4 << 20
+
 // sealHeadroom is the headroom in front of a pack's segments that allows sealing in place. It covers the encryption
 // overhead, so the ciphertext never overwrites plaintext that has yet to be sealed.
 var sealHeadroom = int(seal.SealedSize(pack.MaxPlain) - pack.MaxPlain)
@@ -32,18 +35,29 @@ type openPack struct {
 	out      *bytes.Buffer
 }
 
-// newPack starts a pack of about limit bytes in out, reusing the buffer if its size is about right.
+// newPack starts a pack of about limit bytes in out, reusing the buffer unless it is much too large.
 func newPack(out *bytes.Buffer, limit int) *openPack {
-	// Unlike Grow, make does not touch new memory, so a small backup pays only for the pages it fills.
-	size := sealHeadroom + pack.Padded(limit+1<<10)
-	if out.Cap() < size || out.Cap() > size+size/2 {
-		*out = *bytes.NewBuffer(make([]byte, 0, size))
+	p := &openPack{manifest: &pack.Manifest{}, out: out, limit: limit, footer: 64}
+	full := p.fullBuffer()
+	if out.Cap() < sealHeadroom || out.Cap() > full+full/2 {
+		*out = *bytes.NewBuffer(make([]byte, 0, min(firstBuffer, full)))
 	}
 	out.Reset()
 
 	// Skip sealHeadroom bytes. Their content does not matter.
 	out.Write(out.AvailableBuffer()[:sealHeadroom])
-	return &openPack{manifest: &pack.Manifest{}, out: out, limit: limit, footer: 64}
+	return p
+}
+
+// fullBuffer returns the capacity in bytes that the pack needs at its limit.
+func (p *openPack) fullBuffer() int { return sealHeadroom + pack.Padded(p.limit+1<<10) }
+
+// write appends data to the buffer. That grows to its full size in one step, because doubling would overshoot.
+func (p *openPack) write(data []byte) {
+	if full := p.fullBuffer(); len(data) > p.out.Available() && p.out.Cap() < full {
+		*p.out = *bytes.NewBuffer(append(make([]byte, 0, full), p.out.Bytes()...))
+	}
+	p.out.Write(data)
 }
 
 // fits reports whether the pack has room for seg, both in bytes and in number of chunks. body is the segment's
@@ -63,7 +77,7 @@ func (p *openPack) fits(seg *pack.Segment, body int) bool {
 func footerSize(seg *pack.Segment) int { return 8 + 36*len(seg.Chunks) }
 
 func (p *openPack) add(seg pack.Segment, body []byte) {
-	p.out.Write(body)
+	p.write(body)
 	p.size += len(body)
 	p.chunks += len(seg.Chunks)
 	p.footer += footerSize(&seg)
@@ -72,7 +86,7 @@ func (p *openPack) add(seg pack.Segment, body []byte) {
 
 // seal completes and names the pack. Afterwards, its buffer contains the sealed object.
 func (p *openPack) seal(keys *seal.Keys) error {
-	p.out.Write(pack.PaddedTrailer(p.size, p.manifest))
+	p.write(pack.PaddedTrailer(p.size, p.manifest))
 	plain := p.out.Bytes()[sealHeadroom:]
 	p.manifest.Name = pack.NewName(plain)
 
