@@ -7,6 +7,7 @@ import (
 	"hash/maphash"
 	"path"
 	"slices"
+	"strings"
 
 	"coffer/backup/internal/chunk"
 	"coffer/backup/osfs"
@@ -147,17 +148,40 @@ func (c *comparison) walk(ctx context.Context, at dirContext, old, fresh *tree.E
 	if c.identical(old, fresh) || (at.ignored && !isDir(fresh)) {
 		return nil
 	}
-	olds, news, err := c.read(ctx, old, fresh)
+	unreadable := func(err error) error { return fmt.Errorf("reading the directory %q: %w", at.path, err) }
+	remaining, err := c.difference(ctx, old, fresh)
 	if err != nil {
-		return fmt.Errorf("reading the directory %q: %w", at.path, err)
+		return unreadable(err)
 	}
-	c.prefetch(ctx, olds, news)
 
-	vanished := at
-	if !at.unread && at.pool == "" && c.lostPoolDisk(at, old, olds, news) {
-		vanished.pool = at.path
+	dir := &directory{dirContext: at}
+	lostDisk, err := c.lostPoolDisk(ctx, at, old, remaining)
+	if err != nil {
+		return unreadable(err)
 	}
-	dir := &directory{dirContext: vanished}
+	if lostDisk {
+		dir.pool = at.path
+	}
+
+	for !remaining.done() {
+		olds, news, err := remaining.next(ctx)
+		if err != nil {
+			return unreadable(err)
+		}
+		if err := c.compareEntries(ctx, at, dir, olds, news); err != nil {
+			return err
+		}
+	}
+
+	if !at.ignored {
+		c.dirs = append(c.dirs, dir)
+	}
+	return nil
+}
+
+// compareEntries records the differences among some files of a directory in dir, and walks the subdirectories among them.
+func (c *comparison) compareEntries(ctx context.Context, at dirContext, dir *directory, olds, news []tree.Entry) error {
+	c.prefetch(ctx, olds, news)
 	for before, after := range tree.Pairs(olds, news) {
 		// The backup itself reports files that it cannot read.
 		if after != nil && after.Flags&tree.Missing != 0 {
@@ -173,15 +197,11 @@ func (c *comparison) walk(ctx context.Context, at dirContext, old, fresh *tree.E
 
 		parent := at
 		if after == nil {
-			parent = vanished
+			parent = dir.dirContext
 		}
 		if err := c.walk(ctx, c.enter(parent, before, after), before, after); err != nil {
 			return err
 		}
-	}
-
-	if !at.ignored {
-		c.dirs = append(c.dirs, dir)
 	}
 	return nil
 }
@@ -198,25 +218,6 @@ func (c *comparison) outdated(dir dirContext, e *tree.Entry) bool {
 
 func (c *comparison) identical(old, fresh *tree.Entry) bool {
 	return isDir(old) && isDir(fresh) && c.old.key == c.fresh.key && old.Subtree == fresh.Subtree
-}
-
-// read returns the entries that may differ between two states of a directory.
-func (c *comparison) read(ctx context.Context, old, fresh *tree.Entry) (olds, news []tree.Entry, err error) {
-	before, err := c.old.open(ctx, old)
-	if err != nil {
-		return nil, nil, err
-	}
-	after, err := c.fresh.open(ctx, fresh)
-	if err != nil {
-		return nil, nil, err
-	}
-
-	olds, err = c.old.entries(ctx, before, after)
-	if err != nil {
-		return nil, nil, err
-	}
-	news, err = c.fresh.entries(ctx, after, before)
-	return olds, news, err
 }
 
 // prefetch fetches, in parallel, the subdirectories that the walk is about to enter.
@@ -239,18 +240,24 @@ func (c *comparison) prefetch(ctx context.Context, olds, news []tree.Entry) {
 
 // lostPoolDisk reports whether entries vanished from a directory because one disk of a storage pool, such as mergerfs,
 // is missing. The heuristic is weak, so it is applied only if many entries have vanished.
-func (c *comparison) lostPoolDisk(at dirContext, old *tree.Entry, olds, news []tree.Entry) bool {
-	if c.mayHideFiles == nil || at.managed {
-		return false
+func (c *comparison) lostPoolDisk(ctx context.Context, at dirContext, old *tree.Entry, remaining difference) (bool, error) {
+	if c.mayHideFiles == nil || at.managed || at.unread || at.pool != "" || !isDir(old) {
+		return false, nil
 	}
 
 	var vanished uint64
-	for before, after := range tree.Pairs(olds, news) {
-		if after == nil {
-			vanished += 1 + before.Count
+	for !remaining.done() {
+		olds, news, err := remaining.next(ctx)
+		if err != nil {
+			return false, err
+		}
+		for before, after := range tree.Pairs(olds, news) {
+			if after == nil {
+				vanished += 1 + before.Count
+			}
 		}
 	}
-	return vanished >= minFilesForHalf && c.mayHideFiles(at.path, old)
+	return vanished >= minFilesForHalf && c.mayHideFiles(at.path, old), nil
 }
 
 // enter returns the state for walking a subdirectory: its path and the properties inherited from parent.
@@ -349,7 +356,9 @@ func (c *comparison) describe(e *tree.Entry) file {
 			h.Write(e.Content[i][:])
 		}
 	}
-	return file{name: e.Name, size: e.Size, content: h.Sum64(), highEntropy: e.Flags&tree.HighEntropy != 0}
+
+	name := strings.Clone(e.Name) // it shares memory with the whole node
+	return file{name: name, size: e.Size, content: h.Sum64(), highEntropy: e.Flags&tree.HighEntropy != 0}
 }
 
 // classify fills in the summary, deciding whether each file that appeared or disappeared was moved, encrypted, added

@@ -214,7 +214,7 @@ func TestCompareCounts(t *testing.T) {
 	}
 }
 
-// A directory of this size is split into several leaves, of which only one changes.
+// A directory of this size is split into several leaves, and is compared in several sections.
 func TestCompareLargeDirectory(t *testing.T) {
 	need.Slow(t)
 	m := newMachine(t)
@@ -227,9 +227,21 @@ func TestCompareLargeDirectory(t *testing.T) {
 	m.remove(fmt.Sprintf(pattern, 1))
 
 	repo := m.repos[0]
-	got, err := change.Compare(t.Context(), repo.Tree(first), repo.Tree(m.backUp()), change.Options{})
+	second := m.backUp()
+	got, err := change.Compare(t.Context(), repo.Tree(first), repo.Tree(second), change.Options{})
 	if err != nil || got.Changed != 1 || got.Deleted != 1 || got.Added != 0 {
 		t.Errorf("got %+v, %v", got, err)
+	}
+
+	// Now most leaves differ, and the two states reach the end of a section at different names.
+	each(pattern, 100, 1600, m.remove)
+	each(pattern+"+", 3000, 4200, func(name string) { m.write(name, name) })
+	for i := 1600; i < 6000; i += 20 {
+		m.check(os.Chtimes(m.path(fmt.Sprintf(pattern, i)), time.Time{}, time.Unix(1e9, 0)))
+	}
+	got, err = change.Compare(t.Context(), repo.Tree(second), repo.Tree(m.backUp()), change.Options{})
+	if err != nil || got.Changed != 0 || got.Deleted != 1500 || got.Added != 1200 || got.Moved != 0 {
+		t.Errorf("got %+v, %v", got.Counts, err)
 	}
 }
 

@@ -17,8 +17,6 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"slices"
-	"strings"
 
 	"coffer/backup/internal/chunk"
 	"coffer/backup/internal/store"
@@ -85,56 +83,6 @@ func (t Tree) node(ctx context.Context, id chunk.ID, keep func(*tree.Entry) bool
 		return nil, nil, err
 	}
 	return store.Decode(id, data, keep)
-}
-
-// listing is the top node of a directory: its entries, or the leaves of a large directory.
-type listing struct {
-	entries []tree.Entry
-	leaves  []chunk.ID
-}
-
-// open reads the top node of dir. The listing is empty if dir is nil or not a directory.
-func (t Tree) open(ctx context.Context, dir *tree.Entry) (listing, error) {
-	if !isDir(dir) || dir.Count == 0 {
-		return listing{}, nil
-	}
-	entries, branches, err := t.node(ctx, dir.Subtree, nil)
-	return listing{entries, store.Leaves(branches)}, err
-}
-
-// entries returns the entries of the directory listing l that may differ from the other listing. A large directory is
-// split into leaf nodes, and leaves that both listings share are skipped, so that a small change in a huge directory
-// is cheap to compare.
-func (t Tree) entries(ctx context.Context, l, other listing) ([]tree.Entry, error) {
-	shared := func(id chunk.ID) bool { return slices.Contains(other.leaves, id) }
-	leaves := slices.DeleteFunc(slices.Clone(l.leaves), shared)
-	t.nodes.Prefetch(ctx, leaves)
-
-	// A bucket may have a million objects in one directory, so allocate the result once, and keep only what a comparison needs.
-	count := 0
-	for _, id := range leaves {
-		_, _, err := t.node(ctx, id, func(*tree.Entry) bool {
-			count++
-			return false
-		})
-		if err != nil {
-			return nil, err
-		}
-	}
-
-	entries := slices.Grow(l.entries, count)
-	for _, id := range leaves {
-		more, _, err := t.node(ctx, id, nil)
-		if err != nil {
-			return nil, err
-		}
-		for _, e := range more {
-			e.Name = strings.Clone(e.Name) // it shares memory with the whole node
-			e.Xattrs = nil
-			entries = append(entries, e)
-		}
-	}
-	return entries, nil
 }
 
 func isDir(e *tree.Entry) bool { return e != nil && e.Type == tree.Dir && e.Flags&tree.Missing == 0 }
