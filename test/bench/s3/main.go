@@ -1,3 +1,5 @@
+//go:build linux
+
 // Command s3 compares coffer's S3 gateway with "rclone serve s3" over a crypt remote. Both store their objects on the
 // same MinIO server. It also measures this server without a gateway, and optionally another build of coffer.
 //
