@@ -56,7 +56,7 @@ var sameSchemaAs = map[string]string{
 
 // onlyOutcome matches the commands that only change or test something.
 var onlyOutcome = regexp.MustCompile(
-	`^(add|import|load|off|pause|purge|remove|config (confirm|test)|(heirs|notify|target) \w+|s3 (abort|off|move|remove|key remove|key restore)|service start)$`)
+	`^(add|import|load|off|pause|purge|remove|config (confirm|test)|(heirs|notify|target) \w+|s3 (abort|off|move|remove|resume|key remove|key restore)|service start)$`)
 
 // schemaOf returns the JSON schema of an answer. The descriptions are the comments of its type.
 func schemaOf(t *testing.T, name string, answer any, comments map[string]string) []byte {
