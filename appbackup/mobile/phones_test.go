@@ -51,7 +51,7 @@ func readAll(t *testing.T, dir string) map[string][]byte {
 
 // gobind leaves out a name whose type it cannot pass, and only writes a comment.
 func TestGobindSkipsNoName(t *testing.T) {
-	need.Slow(t)
+	need.Nightly(t)
 	bindings := generate(t)
 	skipped := regexp.MustCompile(`// skipped .*`)
 	for _, dir := range []string{"java", "src/gobind"} {

@@ -17,6 +17,11 @@ import (
 func TestStoredReleasesInChromium(t *testing.T) {
 	need.Programs(t, "chromium", "python3")
 	forEachRelease(t, func(t *testing.T, release string) {
+		// The page shares its reader with the restore program, which CI tries on every release.
+		if filepath.Base(release) != "1.0.0-rc.1" {
+			need.Nightly(t)
+		}
+
 		ctx := startChromium(t)
 		for _, kind := range []string{"folder", "bucket"} {
 			a := unpack(t, release, kind)
