@@ -6,28 +6,34 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"unicode/utf8"
 )
 
 // nameSyntax describes a set of valid names. The length limits are kept out of the pattern, which they would make slow to
 // compile.
 type nameSyntax struct {
-	pattern  string // compiled on use, because Unicode classes would slow down the start of every command
-	min, max int    // characters
+	pattern  func() *regexp.Regexp
+	min, max int // characters
 	letters  string
+}
+
+// lazily compiles a pattern on its first use, because Unicode classes would slow down the start of every command.
+func lazily(pattern string) func() *regexp.Regexp {
+	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(pattern) })
 }
 
 func (s nameSyntax) accepts(name string) bool {
 	length := utf8.RuneCountInString(name)
-	return length >= s.min && length <= s.max && regexp.MustCompile(s.pattern).MatchString(name)
+	return length >= s.min && length <= s.max && s.pattern().MatchString(name)
 }
 
 var (
 	// fileNameSyntax is for names that are also used in file names.
-	fileNameSyntax = nameSyntax{`^[\pL\pN][\pL\pM\pN ._-]*$`, 1, 64, `letters, digits, spaces, "-", "_" and "."`}
+	fileNameSyntax = nameSyntax{lazily(`^[\pL\pN][\pL\pM\pN ._-]*$`), 1, 64, `letters, digits, spaces, "-", "_" and "."`}
 
 	// accessKeySyntax is for access keys.
-	accessKeySyntax = nameSyntax{`^[A-Za-z0-9][A-Za-z0-9._-]*$`, 3, 128, `letters, digits, "-", "_" and "."`}
+	accessKeySyntax = nameSyntax{lazily(`^[A-Za-z0-9][A-Za-z0-9._-]*$`), 3, 128, `letters, digits, "-", "_" and "."`}
 )
 
 // bucketPattern matches an S3 bucket name, or a prefix of one followed by "*".
