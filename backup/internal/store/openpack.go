@@ -17,8 +17,8 @@ import (
 // each chunk needs memory until an index object describes it.
 const packChunks = 1 << 15
 
-// firstBuffer is the capacity in bytes with which a pack starts. Most of the service's backups need no more.
-const firstBuffer = 4 << 20
+// bufferGrowth is the factor by which a pack's buffer grows. Most of the service's backups need only a fraction of a pack.
+const bufferGrowth = 4
 
 // sealHeadroom is the headroom in front of a pack's segments that allows sealing in place. It covers the encryption
 // overhead, so the ciphertext never overwrites plaintext that has yet to be sealed.
@@ -38,13 +38,13 @@ type openPack struct {
 // newPack starts a pack of about limit bytes in out, reusing the buffer unless it is much too large.
 func newPack(out *bytes.Buffer, limit int) *openPack {
 	p := &openPack{manifest: &pack.Manifest{}, out: out, limit: limit, footer: 64}
-	full := p.fullBuffer()
-	if out.Cap() < sealHeadroom || out.Cap() > full+full/2 {
-		*out = *bytes.NewBuffer(make([]byte, 0, min(firstBuffer, full)))
+	if full := p.fullBuffer(); out.Cap() > full+full/2 {
+		*out = bytes.Buffer{}
 	}
 	out.Reset()
 
 	// Skip sealHeadroom bytes. Their content does not matter.
+	p.reserve(sealHeadroom)
 	out.Write(out.AvailableBuffer()[:sealHeadroom])
 	return p
 }
@@ -52,11 +52,21 @@ func newPack(out *bytes.Buffer, limit int) *openPack {
 // fullBuffer returns the capacity in bytes that the pack needs at its limit.
 func (p *openPack) fullBuffer() int { return sealHeadroom + pack.Padded(p.limit+1<<10) }
 
-// write appends data to the buffer. That grows to its full size in one step, because doubling would overshoot.
-func (p *openPack) write(data []byte) {
-	if full := p.fullBuffer(); len(data) > p.out.Available() && p.out.Cap() < full {
-		*p.out = *bytes.NewBuffer(append(make([]byte, 0, full), p.out.Bytes()...))
+// reserve makes room for n more bytes. Unlike [bytes.Buffer.Grow], it takes steps that end exactly at the full size.
+func (p *openPack) reserve(n int) {
+	if n <= p.out.Available() {
+		return
 	}
+	needed := p.out.Len() + n
+	capacity := max(p.fullBuffer(), needed)
+	for capacity/bufferGrowth >= needed {
+		capacity /= bufferGrowth
+	}
+	*p.out = *bytes.NewBuffer(append(make([]byte, 0, capacity), p.out.Bytes()...))
+}
+
+func (p *openPack) write(data []byte) {
+	p.reserve(len(data))
 	p.out.Write(data)
 }
 

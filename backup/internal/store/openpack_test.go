@@ -7,7 +7,7 @@ import (
 	"coffer/backup/internal/pack"
 )
 
-func TestPackBufferGrowsOnce(t *testing.T) {
+func TestPackBufferFollowsItsContent(t *testing.T) {
 	const limit, segment = 16 << 20, 1 << 20
 	p := newPack(new(bytes.Buffer), limit)
 
@@ -17,12 +17,8 @@ func TestPackBufferGrowsOnce(t *testing.T) {
 		p.add(pack.Segment{}, body)
 		want = append(want, body...)
 
-		capacity := firstBuffer
-		if p.out.Len() > firstBuffer {
-			capacity = p.fullBuffer()
-		}
-		if p.out.Cap() != capacity {
-			t.Fatalf("%d bytes have a buffer of %d, want %d", p.size, p.out.Cap(), capacity)
+		if most := min(bufferGrowth*p.out.Len(), p.fullBuffer()); p.out.Cap() > most {
+			t.Fatalf("%d bytes have a buffer of %d, want at most %d", p.size, p.out.Cap(), most)
 		}
 	}
 	if !bytes.Equal(p.out.Bytes()[sealHeadroom:], want) {
