@@ -9,6 +9,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/prometheus/client_golang/prometheus"
 
 	"coffer/internal/serve"
 	"coffer/test/faulty"
@@ -75,5 +76,13 @@ func TestNoCachedAnswerWithoutClaim(t *testing.T) {
 		epoch.result.Store(result)
 		w.await(listingRequest, 503)
 		w.must(testRequest{method: "GET", path: "/bucket/key"}, 503)
+	}
+}
+
+func TestCacheCountersStartAtZero(t *testing.T) {
+	registry := prometheus.NewRegistry()
+	newMetrics(registry)
+	if got := counters(t, registry, "cache_reads_total"); got != "hit 0\nmiss 0\n" {
+		t.Errorf("got %q", got)
 	}
 }

@@ -25,7 +25,7 @@ type metrics struct {
 
 func newMetrics(r prometheus.Registerer) *metrics {
 	f := promauto.With(r)
-	return &metrics{
+	m := &metrics{
 		requests: f.NewCounterVec(prometheus.CounterOpts{
 			Name: "requests_total", Help: "S3 requests answered, by operation and status.",
 		}, []string{"operation", "status"}),
@@ -52,6 +52,11 @@ func newMetrics(r prometheus.Registerer) *metrics {
 			Name: "bucket_requests_total", Help: "S3 requests answered for an existing bucket, by bucket and status.",
 		}, []string{"bucket", "status"}),
 	}
+
+	// A hit rate is undefined while either of its series is missing.
+	m.cacheReads.WithLabelValues(string(cacheHit))
+	m.cacheReads.WithLabelValues(string(cacheMiss))
+	return m
 }
 
 // request counts an answered request. bucket is "" unless it exists, and failure is nil if the request has succeeded.
