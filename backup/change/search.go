@@ -7,6 +7,7 @@ import (
 	"sort"
 	"time"
 
+	"coffer/backup/internal/chunk"
 	"coffer/backup/tree"
 )
 
@@ -65,6 +66,17 @@ func (s *search) folder(t Tree, path string) *tree.Entry {
 	return dir
 }
 
+// prefetch loads the top directories of some snapshots together, because each is usually in a pack of its own.
+func (s *search) prefetch(trees []Tree) {
+	roots := make(map[nodeReader][]chunk.ID)
+	for _, t := range trees {
+		roots[t.nodes] = append(roots[t.nodes], t.Root.Subtree)
+	}
+	for nodes, ids := range roots {
+		nodes.Prefetch(s.ctx, ids)
+	}
+}
+
 // FindDeleted looks for files that are in earlier snapshots but missing from the current one. The earlier snapshots come
 // from [Window]. Deleted compares only a few likely candidates with the current snapshot, and returns the comparison
 // in which the most files are missing.
@@ -93,6 +105,11 @@ func FindDeleted(ctx context.Context, earlier []Tree, now Tree, o Options) (Find
 // before the biggest drop in its size, which is all that emptied files cause, the snapshot with the most entries, and
 // the latest snapshot.
 func (s *search) beforeDeletions(earlier []Tree) []int {
+	// The size of the top directory is in the snapshot itself.
+	if len(tree.Split(s.options.Folder)) > 0 {
+		s.prefetch(earlier)
+	}
+
 	largest, beforeFall := -1, -1
 	var most, deepest uint64
 	var sizes sizeDrop
@@ -235,7 +252,13 @@ func (s *search) mostOriginals(earlier []Tree, now Tree) (best Finding, index in
 		}
 		return better
 	}
-	for _, i := range samples(len(earlier)) {
+	sampled := samples(len(earlier))
+	compared := []Tree{now}
+	for _, i := range sampled {
+		compared = append(compared, earlier[i])
+	}
+	s.prefetch(compared)
+	for _, i := range sampled {
 		try(i)
 	}
 

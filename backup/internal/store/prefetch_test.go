@@ -13,6 +13,7 @@ import (
 
 	"coffer/backup"
 	"coffer/backup/backuptest"
+	"coffer/backup/change"
 	"coffer/backup/internal/store"
 	"coffer/backup/maintenance"
 	"coffer/backup/restore"
@@ -98,6 +99,23 @@ func TestRoundTripsAfterSmallBackups(t *testing.T) {
 		count("a comparison of the first and the last backup", 30, func(all []*snapshot.Snapshot) {
 			testfiles.Must(t, f.Repo.Diff(ctx, all[0], all[backups-1], "/", func(snapshot.Change) error { return nil }))
 		})
+
+		type finder = func(context.Context, []change.Tree, change.Tree, change.Options) (change.Finding, error)
+		search := func(find finder, folder string) func([]*snapshot.Snapshot) {
+			return func(all []*snapshot.Snapshot) {
+				var trees []change.Tree
+				for _, s := range all {
+					trees = append(trees, change.NewTree(f.Repo.Store, s))
+				}
+				found, err := find(ctx, trees[:backups-1], trees[backups-1], change.Options{Folder: folder})
+				if err != nil || found.Encrypted+found.Deleted > 0 {
+					t.Errorf("found %+v, %v", found.Summary, err)
+				}
+			}
+		}
+		count("a search for ransomware", 20, search(change.FindEncrypted, ""))
+		count("a search for deletions in a folder", 30, search(change.FindDeleted, "0"))
+
 		count("a list of the changes", 30, func(all []*snapshot.Snapshot) {
 			f.Repo.Prefetch(ctx, all)
 			changes := 0
