@@ -202,6 +202,10 @@ func (s *system) auditObjects(m *testuser.Machine, settled time.Time) error {
 	defer successor.Stop()
 	m.WaitForOutput(0, "✓", "coffer", "s3", "on", "--yes")
 
+	// The laptop will adopt this machine's last choice for the bucket.
+	m.Must("coffer", "pause")
+	m.Must("coffer", "s3", "add", bucket, "--backup")
+
 	m.Env = append(m.Env, "AWS_ACCESS_KEY_ID="+bucket, "AWS_SECRET_ACCESS_KEY="+s.secretKey)
 	testfiles.Must(s.t, os.Mkdir(m.Path("objects"), 0o700))
 	_, stderr, status := m.Run(testuser.Program(s.t, "rclone"), "copy", ":s3:"+bucket, "objects", "--retries", "1", "--low-level-retries", "1",
