@@ -212,10 +212,12 @@ func TestRemovedObjectsLeaveTheCache(t *testing.T) {
 	s.must(errors.Join(err, r.Close()))
 	expectFiles("deleted during a read", 1)
 
-	s.faults.Add(faulty.Fault{Op: faulty.Put, Err: upstream.ErrUnavailable})
-	if err := s.put("key", randomBytes(maxSmallObject+1)); err == nil {
-		t.Fatal("the write has succeeded")
+	for _, size := range []int{maxSmallObject, maxSmallObject + 1} {
+		s.faults.Add(faulty.Fault{Op: faulty.Put, Err: upstream.ErrUnavailable})
+		if err := s.put("key", randomBytes(size)); err == nil {
+			t.Fatal("the write has succeeded")
+		}
+		expectFiles("failed", 1)
+		s.faults.Reset()
 	}
-	expectFiles("failed", 1)
-	s.faults.Reset()
 }

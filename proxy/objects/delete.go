@@ -140,5 +140,8 @@ func (s *Store) sendMarker(ctx context.Context, loc location, o *index.Object) e
 	if err != nil {
 		return err
 	}
-	return s.putSealed(ctx, loc, o, sealer, &sealed)
+	if err := finishSealing(loc, o, sealer, &sealed); err != nil {
+		return err
+	}
+	return s.putSealed(ctx, loc, o, sealed.Bytes())
 }

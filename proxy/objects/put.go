@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/hex"
 	"io"
+	"sync"
 	"time"
 
 	"coffer/proxy/internal/index"
@@ -132,31 +133,36 @@ func (s *Store) putSmall(ctx context.Context, w *Write, loc location, body Body,
 	setContent(o, body.Digests())
 
 	send := func(ctx context.Context) error {
-		if err := s.putSealed(ctx, loc, o, sealer, sealed); err != nil {
+		if err := finishSealing(loc, o, sealer, sealed); err != nil {
 			return err
 		}
-		s.cacheBytes(o.ID, 0, sealed.Bytes())
-		return nil
+
+		// Filling the cache takes no time of its own while the request is under way.
+		var filling sync.WaitGroup
+		defer filling.Wait()
+		filling.Go(func() { s.cacheBytes(o.ID, 0, sealed.Bytes()) })
+		return s.putSealed(ctx, loc, o, sealed.Bytes())
 	}
 	return s.replace(ctx, w, loc, o, nil, send)
 }
 
-// putSealed finishes encrypting a buffered object by appending its footer, and uploads the object in one request. The
-// given buffer must be the one that sealer writes to.
-func (s *Store) putSealed(
-	ctx context.Context, loc location, o *index.Object, sealer *seal.Writer, sealed *bytes.Buffer,
-) error {
+// finishSealing appends the footer to a buffered object. The given buffer must be the one that sealer writes to.
+func finishSealing(loc location, o *index.Object, sealer *seal.Writer, sealed *bytes.Buffer) error {
 	sealer.SetRecord(footerRecord(loc, o))
 	if err := sealer.Close(); err != nil {
 		return err
 	}
 	setSealing(o, sealer, int64(sealed.Len()))
+	return nil
+}
 
+// putSealed uploads an object from [finishSealing] in one request.
+func (s *Store) putSealed(ctx context.Context, loc location, o *index.Object, sealed []byte) error {
 	options, err := s.putOptions(loc, o, attributesInFooter)
 	if err != nil {
 		return err
 	}
-	_, err = s.backend.Put(ctx, loc.file(o.FileGeneration), bytes.NewReader(sealed.Bytes()), o.SealedSize, options)
+	_, err = s.backend.Put(ctx, loc.file(o.FileGeneration), bytes.NewReader(sealed), o.SealedSize, options)
 	return err
 }
 
