@@ -260,5 +260,6 @@ chart: $(TOOLS)/minio $(TOOLS)/rclone $(TOOLS)/restic ## measure backups and the
 	@.ci/need gnuplot-nox sqlite3
 	-go run ./test/bench/backup -tmp /dev/shm -work large,small,cloud $(ARGS) | tee .cache/bench.txt
 	-go run ./test/bench/s3 $(ARGS) | tee -a .cache/bench.txt
+	$(MAKE) --no-print-directory bench-takeover ON=synthetic ARGS=-takeover.upkeep=false | tee -a .cache/bench.txt
 	tools/chart.sh <.cache/bench.txt >.cache/performance.svg
 	mv .cache/performance.svg docs/images/

@@ -14,6 +14,7 @@ import (
 	"runtime/debug"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -207,7 +208,9 @@ func (m *meter) report(b *testing.B, what string) {
 	if err != nil {
 		b.Fatal(err)
 	}
+	seconds := time.Since(m.start).Seconds()
 	fmt.Printf("%s, %d objects, until %s: %.1f s, %.1f s of CPU time, %d requests, %d MB downloaded, a peak of %d MiB\n",
-		b.Name(), *benchObjects, what, time.Since(m.start).Seconds(), bench.OwnCPU()-m.cpu,
+		b.Name(), *benchObjects, what, seconds, bench.OwnCPU()-m.cpu,
 		m.wire.requests.Load(), m.wire.bytes.Load()/1e6, peak>>10)
+	bench.Note("takeover/"+strings.ReplaceAll(what, " ", "-")+"/seconds", seconds)
 }
