@@ -233,8 +233,6 @@ func (k *choiceKeeper) applyChoices(m *machine.Machine, choices map[string]objec
 			if i := slices.IndexFunc(s.Folders, isSource); i >= 0 && hasAlert(m, s.Folders[i]) {
 				continue
 			}
-			k.runner.log.Info("adopting another computer's choice for the backups of a bucket",
-				zap.String("bucket", bucket), zap.Bool("backup", choices[bucket].On))
 			s.SetBucketBackup(bucket, choices[bucket].On)
 			if i := slices.IndexFunc(s.Folders, isSource); i >= 0 {
 				s.Folders[i].Keep = policies[bucket]
@@ -244,5 +242,7 @@ func (k *choiceKeeper) applyChoices(m *machine.Machine, choices map[string]objec
 	if err != nil {
 		return err
 	}
+	k.runner.log.Info("another computer has changed whether or for how long buckets are backed up",
+		zap.Strings("buckets", slices.Sorted(maps.Keys(policies))))
 	return k.runner.service.Reload()
 }
