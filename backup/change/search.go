@@ -105,7 +105,7 @@ func FindDeleted(ctx context.Context, earlier []Tree, now Tree, o Options) (Find
 // before the biggest drop in its size, which is all that emptied files cause, the snapshot with the most entries, and
 // the latest snapshot.
 func (s *search) beforeDeletions(earlier []Tree) []int {
-	// The size of the top directory is in the snapshot itself.
+	// Only a subfolder has to be read, because each snapshot records the size of its top directory.
 	if len(tree.Split(s.options.Folder)) > 0 {
 		s.prefetch(earlier)
 	}

@@ -137,7 +137,7 @@ func (s *Store) putSmall(ctx context.Context, w *Write, loc location, body Body,
 			return err
 		}
 
-		// Filling the cache takes no time of its own while the request is under way.
+		// Fill the cache during the request. That must end before the buffer is reused, and before a failed write drops the blocks.
 		var filling sync.WaitGroup
 		defer filling.Wait()
 		filling.Go(func() { s.cacheBytes(o.ID, 0, sealed.Bytes()) })
