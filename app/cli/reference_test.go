@@ -50,7 +50,7 @@ func commandReference(root *cobra.Command) string {
 	}
 
 	root.PersistentFlags().Lookup("config").DefValue = "" // depends on the machine
-	fmt.Fprintf(&page, "\n## Global flags\n\n```text\n%s```\n", root.PersistentFlags().FlagUsages())
+	fmt.Fprintf(&page, "\n## Global flags\n\n```text\n%s```\n", flagUsages(root.PersistentFlags()))
 	describeSubcommands(&page, root, "##")
 	return page.String()
 }
@@ -67,7 +67,7 @@ func describeSubcommands(page *strings.Builder, parent *cobra.Command, heading s
 			fmt.Fprintf(page, "\nExamples:\n%s\n", cmd.Example)
 		}
 		if cmd.HasAvailableLocalFlags() {
-			fmt.Fprintf(page, "\nFlags:\n%s", cmd.LocalFlags().FlagUsages())
+			fmt.Fprintf(page, "\nFlags:\n%s", flagUsages(cmd.LocalFlags()))
 		}
 		page.WriteString("```\n")
 		describeSubcommands(page, cmd, heading+"#")

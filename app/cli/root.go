@@ -68,6 +68,7 @@ func (c *cli) root() *cobra.Command {
 	root.PersistentFlags().BoolVarP(&c.quiet, "quiet", "q", false, "hide progress and success messages")
 	c.addCommands(root)
 	cobra.AddTemplateFunc("table", commandTable)
+	cobra.AddTemplateFunc("flags", flagUsages)
 	root.SetUsageTemplate(usageTemplate)
 	return root
 }
@@ -112,7 +113,7 @@ Examples:
 {{.Example}}
 {{end}}{{if and .HasParent .HasAvailableLocalFlags}}
 Flags:
-{{.LocalFlags.FlagUsages | trimTrailingWhitespaces}}
+{{flags .LocalFlags | trimTrailingWhitespaces}}
 {{end}}{{if .HasAvailableSubCommands}}
 Run "{{.CommandPath}} COMMAND --help" for details about a command.
 {{end}}`
