@@ -231,7 +231,11 @@ func (w *world) moveAlbum(n int) {
 		w.massChange = true
 	}
 
-	w.album = pick(slices.Index(albumPlaces, w.album)+1, albumPlaces...)
+	// A move to another folder needs no warning, but the old one may keep its last backup with the album.
+	next := pick(slices.Index(albumPlaces, w.album)+1, albumPlaces...)
+	w.massChange = w.massChange || isIn(next, pics) != isIn(w.album, pics)
+
+	w.album = next
 	files := w.observe().files
 	w.gradually(n, photos, func(photo string) {
 		w.set(filepath.Join(w.album, filepath.Base(photo)), files[photo])
