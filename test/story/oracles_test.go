@@ -678,10 +678,15 @@ func (w *world) checkRetention(d *drive, applied bool) {
 		switch mustStay := w.mustStay(b); {
 		case mustStay && !isListed && !w.exists(b):
 			w.failf("a promised backup is deleted", "%s of %s from %s on %s", b.id, b.folder, b.at, b.disk)
-		case !mustStay && isListed && b.pc == w.pc && !othersMayStay:
+		case !mustStay && isListed && b.pc == w.pc && !othersMayStay && !w.precedesMoveOut(b):
 			w.failf("an expired backup stays", "%s of %s from %s on %s", b.id, b.folder, b.at, b.disk)
 		}
 	}
+}
+
+// precedesMoveOut reports whether b has photos that have since left its folder, for which that is a mass deletion.
+func (w *world) precedesMoveOut(b *reportedBackup) bool {
+	return slices.ContainsFunc(w.movedOut, func(photo string) bool { return isIn(photo, b.folder) && b.state.files[photo] != "" })
 }
 
 // exists reports whether a backup can be named. The history leaves out some backups with an older key.

@@ -46,6 +46,8 @@ type storyEvents struct {
 	checkpoint bool // a stopped backup has written a checkpoint
 	clockBack  bool
 
+	movedOut []string // paths of photos that have moved to another folder of the settings
+
 	retiredWasUsed bool // a replaced machine has backed up or pruned; never reset, because those snapshots stay
 
 	retiredStates []*machineState // what replaced machines have backed up, which the model does not record otherwise

@@ -231,9 +231,10 @@ func (w *world) moveAlbum(n int) {
 		w.massChange = true
 	}
 
-	// A move to another folder needs no warning, but the old one may keep its last backup with the album.
 	next := pick(slices.Index(albumPlaces, w.album)+1, albumPlaces...)
-	w.massChange = w.massChange || isIn(next, pics) != isIn(w.album, pics)
+	if isIn(next, pics) != isIn(w.album, pics) {
+		w.movedOut = append(w.movedOut, photos...)
+	}
 
 	w.album = next
 	files := w.observe().files
