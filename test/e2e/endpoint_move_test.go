@@ -60,11 +60,15 @@ func TestDamageOnNewMachine(t *testing.T) {
 	old := newMachine(t)
 	old.setUpS3(target)
 	service, c := old.serveS3("photos")
-	must(t, putObject(t, c, "photos", "damaged.jpg", "a photo"))
-	damaged := objectFiles(target)
 	must(t, putObject(t, c, "photos", "sound.jpg", "another photo"))
+	sound, err := filepath.Glob(filepath.Join(target, "s3/*/?/?/*.o*="))
+	must(t, err)
+	must(t, putObject(t, c, "photos", "damaged.jpg", "a photo"))
 	old.Must("coffer", "backup")
+
+	// As long as the gateway runs, it may replace the file with the bucket's settings.
 	service.Kill()
+	damaged := slices.DeleteFunc(objectFiles(target), func(file string) bool { return slices.Contains(sound, file) })
 	old.Sh("rm -rf " + target + "/repo/*/parity")
 	for _, file := range damaged {
 		must(t, os.Truncate(file, 100))
