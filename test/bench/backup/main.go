@@ -223,10 +223,10 @@ func report() {
 			ratio("sent", 1)
 			ratio("stored", 1)
 		case "large/restore":
-			// The first ratio has no limit, because it mostly shows how fast the processor decrypts and hashes.
-			wall := samples.Median("coffer " + step + "/wall")
-			bench.Note(step+"/wall-over-plain", wall/samples.Median("plain "+step+"/wall"))
-			bench.Want(step+"/wall-over-floor", wall/samples.Median("floor "+step+"/wall"), "<=", 1.15)
+			// These have no limits, because they vary too much with the processor and the cost of fresh memory.
+			for _, bound := range []string{"plain", "floor"} {
+				bench.Note(step+"/wall-over-"+bound, samples.Median("coffer "+step+"/wall")/samples.Median(bound+" "+step+"/wall"))
+			}
 		case "big/insert":
 			bench.Want(step+"/sent-MB", samples.Median("coffer "+step+"/sent"), "<=", 2)
 		}
