@@ -52,7 +52,7 @@ func TestHelp(t *testing.T) {
 	}
 }
 
-// pflag 1.1.0 prints "--yes[=true|false]", so go.mod names an earlier version.
+// By itself, pflag prints "--yes[=true|false]".
 func TestHelpShowsPlainSwitches(t *testing.T) {
 	clitest.NewUser(t).WantOutput("  --yes  ", cli.ExitOK, "load", "--help")
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"coffer/internal/flaghelp"
 	"coffer/test/testfiles"
 )
 
@@ -50,7 +51,7 @@ func commandReference(root *cobra.Command) string {
 	}
 
 	root.PersistentFlags().Lookup("config").DefValue = "" // depends on the machine
-	fmt.Fprintf(&page, "\n## Global flags\n\n```text\n%s```\n", flagUsages(root.PersistentFlags()))
+	fmt.Fprintf(&page, "\n## Global flags\n\n```text\n%s```\n", flaghelp.Usages(root.PersistentFlags()))
 	describeSubcommands(&page, root, "##")
 	return page.String()
 }
@@ -67,7 +68,7 @@ func describeSubcommands(page *strings.Builder, parent *cobra.Command, heading s
 			fmt.Fprintf(page, "\nExamples:\n%s\n", cmd.Example)
 		}
 		if cmd.HasAvailableLocalFlags() {
-			fmt.Fprintf(page, "\nFlags:\n%s", flagUsages(cmd.LocalFlags()))
+			fmt.Fprintf(page, "\nFlags:\n%s", flaghelp.Usages(cmd.LocalFlags()))
 		}
 		page.WriteString("```\n")
 		describeSubcommands(page, cmd, heading+"#")

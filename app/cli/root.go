@@ -12,6 +12,7 @@ import (
 	"coffer"
 	"coffer/app/op"
 	"coffer/internal/config"
+	"coffer/internal/flaghelp"
 )
 
 // cli is one run of the command line. It parses flags, calls an operation, and prints the results.
@@ -68,7 +69,7 @@ func (c *cli) root() *cobra.Command {
 	root.PersistentFlags().BoolVarP(&c.quiet, "quiet", "q", false, "hide progress and success messages")
 	c.addCommands(root)
 	cobra.AddTemplateFunc("table", commandTable)
-	cobra.AddTemplateFunc("flags", flagUsages)
+	cobra.AddTemplateFunc("flags", flaghelp.Usages)
 	root.SetUsageTemplate(usageTemplate)
 	return root
 }

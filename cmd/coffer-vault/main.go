@@ -13,11 +13,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
 	"coffer"
+	"coffer/internal/flaghelp"
 )
 
 // The exit statuses after an error.
@@ -47,6 +49,8 @@ func (a *app) root() *cobra.Command {
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 	}
 	root.SetFlagErrorFunc(usageError)
+	cobra.AddTemplateFunc("flags", flaghelp.Usages)
+	root.SetUsageTemplate(strings.Replace(root.UsageTemplate(), ".LocalFlags.FlagUsages", "flags .LocalFlags", 1))
 
 	dir := cmp.Or(os.Getenv("COFFER_VAULT_DIR"), defaultDir)
 	for _, c := range []*cobra.Command{a.up(), a.status(), a.probe(), a.down(), a.export(), a.importCommand()} {

@@ -448,3 +448,10 @@ func (m *machine) files() (names []string) {
 	})
 	return names
 }
+
+// By itself, pflag prints "--yes[=true|false]".
+func TestHelpShowsPlainSwitches(t *testing.T) {
+	if help := testuser.New(t).Must("coffer-vault", "down", "--help"); !strings.Contains(help, "  --yes  ") {
+		t.Errorf("the help is\n%s", help)
+	}
+}

@@ -1,9 +1,10 @@
-package cli
+// Package flaghelp formats flags for the help of coffer's programs.
+package flaghelp
 
 import "github.com/spf13/pflag"
 
-// flagUsages is [pflag.FlagSet.FlagUsages] without the "[=true|false]" after each switch, which nobody needs to type.
-func flagUsages(flags *pflag.FlagSet) string {
+// Usages is [pflag.FlagSet.FlagUsages] without the "[=true|false]" after each switch, which nobody needs to type.
+func Usages(flags *pflag.FlagSet) string {
 	shown := pflag.NewFlagSet("", pflag.ContinueOnError)
 	shown.SortFlags = flags.SortFlags
 	flags.VisitAll(func(f *pflag.Flag) {
