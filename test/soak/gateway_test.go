@@ -89,6 +89,11 @@ func (u *user) expireObjects(ctx context.Context) {
 		acknowledgements[key] = u.objects.begin(key, absent)
 	}
 
+	// The other users' deletions and rewinds may have put the rules on hold.
+	if u.try("s3", "resume", bucket) {
+		u.count("succeeded: s3 resume", 1)
+	}
+
 	yesterday := time.Now().UTC().Truncate(24*time.Hour).AddDate(0, 0, -1)
 	rule := lifecycle.Rule{
 		Status:     "Enabled",
