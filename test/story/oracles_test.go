@@ -686,7 +686,9 @@ func (w *world) checkRetention(d *drive, applied bool) {
 
 // precedesMoveOut reports whether b has photos that have since left its folder, for which that is a mass deletion.
 func (w *world) precedesMoveOut(b *reportedBackup) bool {
-	return slices.ContainsFunc(w.movedOut, func(photo string) bool { return isIn(photo, b.folder) && b.state.files[photo] != "" })
+	return slices.ContainsFunc(w.movedOut, func(photo departure) bool {
+		return b.state.index < photo.states && isIn(photo.path, b.folder) && b.state.files[photo.path] != ""
+	})
 }
 
 // exists reports whether a backup can be named. The history leaves out some backups with an older key.

@@ -39,6 +39,12 @@ type model struct {
 	storyEvents
 }
 
+// departure is a photo that has left its path.
+type departure struct {
+	path   string
+	states int // how many of the machine's states precede it
+}
+
 // storyEvents lists the events that limit what coffer can promise.
 type storyEvents struct {
 	accident   bool // files may be missing or garbled, and the user has neither restored them nor accepted it
@@ -46,7 +52,7 @@ type storyEvents struct {
 	checkpoint bool // a stopped backup has written a checkpoint
 	clockBack  bool
 
-	movedOut []string // paths of photos that have moved to another folder of the settings
+	movedOut []departure // to another folder of the settings
 
 	retiredWasUsed bool // a replaced machine has backed up or pruned; never reset, because those snapshots stay
 

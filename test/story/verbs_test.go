@@ -232,15 +232,16 @@ func (w *world) moveAlbum(n int) {
 	}
 
 	next := pick(slices.Index(albumPlaces, w.album)+1, albumPlaces...)
-	if isIn(next, pics) != isIn(w.album, pics) {
-		w.movedOut = append(w.movedOut, photos...)
-	}
+	leavesFolder := isIn(next, pics) != isIn(w.album, pics)
 
 	w.album = next
 	files := w.observe().files
 	w.gradually(n, photos, func(photo string) {
 		w.set(filepath.Join(w.album, filepath.Base(photo)), files[photo])
 		w.set(photo, "")
+		if leavesFolder {
+			w.movedOut = append(w.movedOut, departure{photo, len(w.states)})
+		}
 	})
 }
 
