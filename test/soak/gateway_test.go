@@ -90,9 +90,7 @@ func (u *user) expireObjects(ctx context.Context) {
 	}
 
 	// The other users' deletions and rewinds may have put the rules on hold.
-	if u.try("s3", "resume", bucket) {
-		u.count("succeeded: s3 resume", 1)
-	}
+	u.run("s3", "resume", bucket)
 
 	yesterday := time.Now().UTC().Truncate(24*time.Hour).AddDate(0, 0, -1)
 	rule := lifecycle.Rule{

@@ -22,7 +22,7 @@ import (
 	"coffer/test/testminio"
 )
 
-// measurePlain records two times that no restore of large files can beat. "plain" only downloads coffer's packs into files, and
+// measurePlain records two baselines for a restore of large files. "plain" only downloads coffer's packs into files, and
 // "floor" also passes each byte through the cipher and the hash function.
 func measurePlain(o tool, server *testminio.Server, step string) {
 	measureDownload(o, server, "plain", step, func() io.Writer { return io.Discard })
