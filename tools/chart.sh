@@ -92,6 +92,6 @@ script=$(
 		figure = '%.0f s'
 		color(seconds) = 0x5b7a99
 	END
-	panel "Takeover of a million objects, in seconds" takeover
+	panel "Takeover of a million objects, simulated provider" takeover
 )
 gnuplot <<<"$script"
