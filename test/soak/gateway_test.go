@@ -34,7 +34,9 @@ func (s *system) writeObject(key string, c content) bool {
 	acknowledge := s.objects.begin(key, c)
 	var err error
 	if c == absent {
+		s.deletions.RLock()
 		err = s.client.RemoveObject(s.t.Context(), bucket, key, minio.RemoveObjectOptions{})
+		s.deletions.RUnlock()
 	} else {
 		data := c.bytes()
 		_, err = s.client.PutObject(s.t.Context(), bucket, key, bytes.NewReader(data), int64(len(data)), minio.PutObjectOptions{PartSize: 5 << 20})
@@ -142,7 +144,12 @@ func (s *system) countCacheHits() {
 }
 
 // loseGatewayDisk kills the service, whose gateway then has to take its objects over from the target alone.
+//
+// It waits for the clients' deletions, because an interrupted one may then be reported as a loss; see "Limits" in proxy/DESIGN.md.
+// TestEndpointLinearizable covers that case.
 func (s *system) loseGatewayDisk() {
+	s.deletions.Lock()
+	defer s.deletions.Unlock()
 	s.kill(s.service)
 	testfiles.Must(s.t, os.RemoveAll(s.laptop.Path(gatewayState)))
 }

@@ -55,6 +55,8 @@ type system struct {
 
 	mu     sync.Mutex
 	counts map[string]int
+
+	deletions sync.RWMutex // held for reading while a client deletes an object
 }
 
 // server is a process that the soak stops and starts again.
