@@ -18,7 +18,7 @@ func TestTypesOnWindows(t *testing.T) {
 		BuildFlags: []string{"-tags=exhaustive,kernel,kubernetes,lint,pebblegozstd"},
 		Tests:      true,
 	}
-	loaded, err := packages.Load(config, "coffer/...")
+	loaded, err := packages.Load(config, "./...")
 	if err != nil || len(loaded) == 0 {
 		t.Fatalf("loaded %d packages: %v", len(loaded), err)
 	}
