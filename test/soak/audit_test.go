@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/minio/minio-go/v7/pkg/lifecycle"
+
 	"coffer/test/testfiles"
 	"coffer/test/testuser"
 )
@@ -86,6 +88,11 @@ func unsavedFiles(r result) (names []string, only bool) {
 
 // settle waits until the status says that everything is backed up, which the audit then has to confirm.
 func (s *system) settle() time.Time {
+	// A lifecycle rule that has not run yet would change the bucket during the audit.
+	testuser.Retry(s.t, "removing the lifecycle rules", func() error {
+		return s.client.SetBucketLifecycle(s.t.Context(), bucket, lifecycle.NewConfiguration())
+	})
+
 	// The changes in a bucket would wait for five minutes.
 	s.laptop.WaitForOutput(0, "", "coffer", "backup", s.objects.path)
 	testuser.Retry(s.t, "a good status", func() error {
